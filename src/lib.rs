@@ -233,7 +233,7 @@
 //!   runs out and the circuit can open, so most of them are not retried.
 //!   [Migrating](guide::migrating#choose-what-happens-in-an-outage) shows how to wait for the
 //!   service instead, or to retry every call. For a loop over many items, use
-//!   [`Preset::Batch`](guide::retry#batch-mode), whose calls wait.
+//!   [`Preset::Batch`](guide::batch_mode), whose calls wait.
 //! - **POST, PATCH, PUT and DELETE are not retried by default,** unless the request has an
 //!   idempotency key or certainly did not run. To choose which methods and statuses a client stack
 //!   retries, list them all in `.retry_methods(..)` and `.retry_statuses(..)`.
@@ -249,7 +249,7 @@
 //! | Subject | Pages |
 //! |---|---|
 //! | Start | [clients](guide::clients), [servers](guide::servers), [gRPC](guide::grpc), [any service](guide::any_service), [Cargo features](guide::features) |
-//! | Failing dependencies | [timeout and deadline](guide::timeout), [retry](guide::retry), [circuit breaker](guide::breaker), [bulkhead](guide::bulkhead) |
+//! | Failing dependencies | [timeout and deadline](guide::timeout), [retry](guide::retry), [batch mode](guide::batch_mode), [circuit breaker](guide::breaker), [bulkhead](guide::bulkhead) |
 //! | Several services or replicas | [idempotency keys](guide::idempotency), [trace context](guide::tracing), [leader locks](guide::coordination) |
 //! | Production | [metrics and settings](guide::operations), [health and shutdown](guide::status), [testing](guide::testing) |
 //! | Releases | [stability](guide::stability), [changelog](guide::changelog), [security](guide::security) |
@@ -349,6 +349,7 @@ pub mod budget;
 pub mod classify;
 pub mod context;
 pub mod error;
+mod failure_history;
 mod guess;
 pub mod guide;
 mod layer;
@@ -359,7 +360,6 @@ pub mod telemetry;
 mod time;
 pub mod transport;
 mod value;
-mod verdict;
 
 // First, because rustdoc lists the methods of `StackBuilder` in the order of their modules.
 #[cfg(feature = "stack")]

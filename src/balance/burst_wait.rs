@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use crate::failure_history::TTL_FROM_END;
 use crate::time::{self, Instant};
-use crate::verdict::QUIET;
 
 use super::member::Member;
 use super::policy::Policy;
@@ -37,7 +37,7 @@ impl Policy {
         if self.burst_wait.is_some() || self.next_burst_wait > Some(now) {
             return;
         }
-        self.next_burst_wait = time::after(now, QUIET);
+        self.next_burst_wait = time::after(now, TTL_FROM_END);
         let is_untested = |it: &&Member| {
             it.check_state.is_untested()
                 && it.in_flight == 0

@@ -178,7 +178,7 @@ impl<S: Clone + Send + 'static> ActiveCheck<S> {
         shared.release(state);
         if is_ignored && !was_ignored {
             warning(
-                shared.calls.scope(),
+                shared.calls.labels(),
                 "all checks fail",
                 format_args!("they are ignored; the status page has their errors"),
             );

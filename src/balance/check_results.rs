@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
+use crate::failure_history::TTL_FROM_END;
 use crate::time::Instant;
-use crate::verdict::QUIET;
 
 use super::member::{Member, State};
 use super::policy::Policy;
@@ -89,7 +89,7 @@ impl CheckState {
         // only until it has calls in flight: those are enough of a test, and may all hang.
         let is_no_longer_needed = |since| {
             if was_draining {
-                now.saturating_duration_since(since) >= QUIET
+                now.saturating_duration_since(since) >= TTL_FROM_END
             } else {
                 is_busy
             }

@@ -199,7 +199,7 @@ async fn look_up(resolver: Resolver, name: String) -> Result<Vec<SocketAddr>, Bo
 /// Stores the error of a lookup for the status page, and logs it once.
 fn report(shared: &Shared, lookup_error: Option<String>) {
     let before = std::mem::replace(&mut shared.state.lock().lookup_error, lookup_error.clone());
-    let scope = shared.calls.scope();
+    let scope = shared.calls.labels();
     match (lookup_error, before) {
         (Some(now), before) if before.as_ref() != Some(&now) => {
             warning(scope, "a DNS lookup failed", format_args!("{now}"));

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::failure_history::has_hung;
 use crate::time::Instant;
-use crate::verdict::has_hung;
 
 use super::capacity::Capacity;
 use super::member::{Member, Sample, State};

@@ -10,9 +10,11 @@ use pin_project::pin_project;
 use tower::Service;
 
 use crate::classify::{Classify, Outcome, Pushback};
-use crate::context::{BodyReport, Deadline, Tried, enter_deadline, expired_after, is_superseded};
+use crate::context::{
+    BodyReport, Deadline, TriedEndpoints, enter_deadline, expired_after, is_superseded,
+};
 use crate::error::Executed;
-use crate::telemetry::{End, Tally};
+use crate::telemetry::{CallGuard, End};
 use crate::time;
 use crate::value::Rng;
 
@@ -113,7 +115,7 @@ impl<E, Req, K, R: Route<E, Req, K>> ResponseFuture<E, Req, K, R> {
             seed: rng.bits(),
             deadline: Deadline::current().unwrap_or(Deadline::NEVER),
             call: Call {
-                guard: Tally::new(pool),
+                guard: CallGuard::new(pool),
                 picked: None,
             },
         }
@@ -217,7 +219,7 @@ fn attempt_outcome(outcome: Outcome, is_response: bool) -> AttemptOutcome {
 
 /// Reports an attempt once, however it ends.
 struct Call<E> {
-    guard: Tally<Pool<E>>,
+    guard: CallGuard<Pool<E>>,
     picked: Option<Picked>,
 }
 
@@ -255,7 +257,7 @@ impl<E> Call<E> {
         let Some(picked) = &self.picked else {
             unreachable!("the ticket is stored with the endpoint")
         };
-        Tried::change(|tried| tried.record(picked.ticket.id, None, None));
+        TriedEndpoints::change(|tried| tried.record(picked.ticket.id, None, None));
         picked.name.record();
         Poll::Ready(endpoint)
     }
@@ -268,7 +270,7 @@ impl<E> Call<E> {
             let next_tier = shared.finish(ticket, attempt_outcome, end, failover_status.is_some());
             // A cancelled call may be dropped inside another call, and must not update that call.
             if matches!(end, End::Ok | End::Error) {
-                Tried::change(|tried| tried.record(ticket.id, next_tier, failover_status));
+                TriedEndpoints::change(|tried| tried.record(ticket.id, next_tier, failover_status));
                 name.record();
             }
             if end == End::Error {

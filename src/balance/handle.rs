@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::ConfigError;
-use crate::layer::{Figure, Figures, Steer, Validate, handle};
-use crate::telemetry::{Calls, Scope};
+use crate::layer::{LayerControl, LayerStats, Stat, Validate, handle};
+use crate::telemetry::{Calls, Labels};
 use crate::time::{self, Instant};
 
 use super::BalanceConfig;
@@ -57,13 +57,13 @@ impl BalanceHandle {
     }
 }
 
-impl Steer for BalanceHandle {
+impl LayerControl for BalanceHandle {
     type Config = BalanceConfig;
 
     const VALIDATE: Validate<BalanceConfig> = BalanceConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -82,7 +82,7 @@ impl Steer for BalanceHandle {
         self.shared.apply(config);
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         let is_idle = |member: &Member| member.open_calls() == 0;
         self.shared.state.lock().policy.members.iter().all(is_idle)
     }
@@ -95,7 +95,7 @@ impl Steer for BalanceHandle {
         members.is_empty() || members.iter().any(is_unavailable)
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         let endpoints = self.snapshot();
         let state = self.shared.state.lock();
         let (lookup_error, config) = (state.lookup_error.clone(), state.policy.config.clone());
@@ -104,7 +104,7 @@ impl Steer for BalanceHandle {
         let rows: Vec<_> = endpoints.iter().map(EndpointSnapshot::row).collect();
         let text = format!("{serving} of {} serving", endpoints.len());
         let error = lookup_error.as_deref().unwrap_or_default();
-        let mut layer_stats = Figures::new("endpoints", text)
+        let mut layer_stats = LayerStats::new("endpoints", text)
             .note(lookup_error.is_some(), format_args!("; lookup of {error}"))
             .value("endpoints", rows)
             .value("lookup_error", lookup_error);
@@ -168,7 +168,7 @@ impl EndpointSnapshot {
         self.failures
     }
 
-    fn row(&self) -> BTreeMap<&'static str, Figure> {
+    fn row(&self) -> BTreeMap<&'static str, Stat> {
         BTreeMap::from([
             ("name", self.name.to_string().into()),
             ("tier", u32::from(self.tier).into()),

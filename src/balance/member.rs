@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::failure_history::FailureExpiry;
 use crate::time::{self, Instant};
 use crate::value::hash::hash;
-use crate::verdict::Expiry;
 
 use super::capacity::Capacity;
 use super::check_results::CheckState;
@@ -122,7 +122,7 @@ pub(super) struct Member {
     pub(super) in_flight: u32,
     pub(super) streams: Streams,
     /// The time at which the endpoint's failed and slow calls expire.
-    pub(super) failure_expiry: Expiry,
+    pub(super) failure_expiry: FailureExpiry,
     pub(super) check_state: CheckState,
     pub(super) capacity: Option<Capacity>,
     /// True during an ejection for which the endpoint has requested a wait.
@@ -158,7 +158,7 @@ impl Member {
             ramp: 1.0,
             in_flight: 0,
             streams: Streams::default(),
-            failure_expiry: Expiry::default(),
+            failure_expiry: FailureExpiry::default(),
             check_state: CheckState::default(),
             capacity: None,
             has_requested_wait: false,

@@ -194,7 +194,7 @@ mod name;
 mod policy;
 mod pool;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod recheck;
 mod service;
 #[cfg(feature = "stack")]

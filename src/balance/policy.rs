@@ -19,7 +19,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::context::Tried;
+use crate::context::TriedEndpoints;
 use crate::time::{self, Instant};
 
 use super::BalanceConfig;
@@ -37,7 +37,7 @@ const RAMP_STEP: Duration = Duration::from_millis(100);
 pub(super) struct PickRequest {
     /// The hash of its key.
     pub(super) key: Option<u64>,
-    pub(super) tried: Tried,
+    pub(super) tried: TriedEndpoints,
     /// Random bits.
     pub(super) seed: u64,
 }
@@ -110,7 +110,7 @@ impl Policy {
             last_tier: 0,
             calls: 0,
             rounds: 0.0,
-            latest_id: Tried::first_id(),
+            latest_id: TriedEndpoints::first_id(),
             step_at: None,
             changed_at: None,
             may_be_burst: false,
@@ -416,7 +416,7 @@ impl Policy {
 
     /// Returns the tier that a call fails over to from this endpoint. That is the next tier with a
     /// serving, untried endpoint, or else the endpoint's own tier if it has one.
-    pub(super) fn failover(&self, index: usize, tried: Tried) -> Option<u8> {
+    pub(super) fn failover(&self, index: usize, tried: TriedEndpoints) -> Option<u8> {
         let own = self.members.get(index)?;
         let is_fresh = |it: &&Member| {
             it.is_in_use() && !it.is_ejected() && it.id != own.id && !tried.contains(it.id)

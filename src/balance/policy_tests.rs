@@ -35,7 +35,7 @@ impl Simulation {
         let pick = |_| {
             let request = PickRequest {
                 key: (self.below(3) == 0).then(|| self.rng.bits()),
-                tried: Tried::default(),
+                tried: TriedEndpoints::default(),
                 seed: self.rng.bits(),
             };
             self.policy.pick(&request, self.now).expect("I1")
@@ -65,10 +65,10 @@ impl Simulation {
     }
 
     fn pick(&mut self) {
-        let mut tried = Tried::default();
+        let mut tried = TriedEndpoints::default();
         for ticket in self.running.iter().take(self.below(3) as usize) {
             tried.record(ticket.id, None, None);
-            tried.leave();
+            tried.avoid_latest();
         }
         let (key, seed) = (
             (self.below(3) == 0).then(|| self.rng.bits()),

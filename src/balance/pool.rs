@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
 
-use crate::context::{BodyListener, Tried};
+use crate::context::{BodyListener, TriedEndpoints};
 use crate::error::ConfigError;
 use crate::sync::{Lock, MutexGuard, Settings};
-use crate::telemetry::{Calls, End, Metered, Scope, warning};
+use crate::telemetry::{Calls, End, Labels, Metered, warning};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
@@ -84,7 +84,7 @@ impl<E> Pool<E> {
         let pool = Arc::new(Self {
             shared: Arc::new(Shared {
                 state: Lock::new(state),
-                calls: Calls::new(Scope::new("balance", name), &[]),
+                calls: Calls::new(Labels::new("balance", name), &[]),
                 first_list: Semaphore::new(0),
                 lookup_needed: Notify::new(),
             }),
@@ -121,7 +121,7 @@ impl<E> Pool<E> {
         let _old = self.services.get();
         self.services.set(services);
         state.policy.replace(listings, now);
-        let scope = self.shared.calls.scope();
+        let scope = self.shared.calls.labels();
         state.stats.replace(&state.policy.members, scope);
         self.shared.release(guard);
         self.shared.first_list.close();
@@ -140,7 +140,7 @@ impl<E> Pool<E> {
     where
         E: Clone,
     {
-        let (tried, now) = (Tried::current().unwrap_or_default(), time::now());
+        let (tried, now) = (TriedEndpoints::current().unwrap_or_default(), time::now());
         let mut state = self.shared.state.lock();
         let wait_until = state.policy.wait_until(now);
         // Without a runtime there is no timer to wait with.
@@ -190,7 +190,7 @@ impl Shared {
         if !std::mem::replace(&mut state.has_warned_of_classifier, true) {
             drop(state);
             warning(
-                self.calls.scope(),
+                self.calls.labels(),
                 "failover_on has no effect",
                 format_args!("the classifier reads no status; use `http` or `grpc`"),
             );
@@ -217,7 +217,7 @@ impl Shared {
         let next_tier = if is_failover_status {
             state
                 .policy
-                .failover(index, Tried::current().unwrap_or_default())
+                .failover(index, TriedEndpoints::current().unwrap_or_default())
         } else {
             let has_wait = !outcome.wait().is_zero();
             has_wait.then(|| state.policy.tier_after(index)).flatten()
@@ -270,7 +270,7 @@ impl Shared {
             let changes = state.stats.track_changes(&state.policy, now);
             drop(guard);
             for change in changes {
-                change.log(self.calls.scope());
+                change.log(self.calls.labels());
             }
         }
     }
@@ -297,7 +297,7 @@ impl<E> Metered for Pool<E> {
 /// Prints no services, because they may hold credentials.
 impl<E> fmt::Debug for Pool<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = self.shared.calls.scope().name();
+        let name = self.shared.calls.labels().name();
         f.debug_tuple("Pool").field(&name).finish()
     }
 }

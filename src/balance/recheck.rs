@@ -10,7 +10,7 @@
 //! | the chosen endpoint has just failed | the call tests any unconfirmed ejection |
 //! | the chosen endpoint cannot serve its calls | endpoints that are not ready get calls too |
 
-use crate::context::Tried;
+use crate::context::TriedEndpoints;
 use crate::time::Instant;
 
 use super::member::{Member, Moment};
@@ -21,7 +21,7 @@ impl Policy {
     pub(super) fn choose_test(
         &mut self,
         chosen: usize,
-        tried: Tried,
+        tried: TriedEndpoints,
         now: Instant,
     ) -> Option<usize> {
         let moment = self.moment(now);

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use crate::telemetry::{Counter, End, Gauge, Scope, event, warning};
+use crate::telemetry::{Counter, End, Gauge, Labels, event, warning};
 use crate::time::Instant;
 
 use super::member::Member;
@@ -53,7 +53,7 @@ pub(super) enum Change {
 }
 
 impl Change {
-    pub(super) fn log(&self, scope: &Scope) {
+    pub(super) fn log(&self, scope: &Labels) {
         match self {
             Self::Ejected(detail) => event(scope, "endpoint ejected", format_args!("{detail}")),
             Self::Returned(detail) => event(scope, "endpoint returned", format_args!("{detail}")),
@@ -77,7 +77,7 @@ impl Change {
 
 impl StatsList {
     /// Updates the entries for a new list. Known endpoints keep their counters.
-    pub(super) fn replace(&mut self, members: &[Member], scope: &Scope) {
+    pub(super) fn replace(&mut self, members: &[Member], scope: &Labels) {
         let mut known: HashMap<_, _> = self.each.drain(..).map(|it| (it.id, it)).collect();
         for member in members {
             let name = &member.listing.name;
@@ -151,7 +151,7 @@ impl EndpointStats {
         (self.has_wrong_check && !was_wrong).then(|| Change::WrongCheck(detail()))
     }
 
-    fn new(id: u32, label: &str, scope: &Scope) -> Self {
+    fn new(id: u32, label: &str, scope: &Labels) -> Self {
         let endpoint = ("endpoint", label);
         let calls = |outcome| {
             scope.counter_by(

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
+use crate::failure_history::{TTL_FROM_END, TTL_FROM_START};
 use crate::time::Instant;
-use crate::verdict::{QUIET, REMEMBERED};
 
 /// All old streams together count as at most this many calls. Most are idle subscriptions, which
 /// pile up on the endpoints that have not failed. A few may still be long-running work.
@@ -24,7 +24,7 @@ struct Group {
 impl Streams {
     /// Returns the counter for the body of a call that begins now.
     pub(super) fn counter(&mut self, now: Instant) -> Weak<()> {
-        let is_current = |group: &&Group| now.saturating_duration_since(group.began) < QUIET;
+        let is_current = |group: &&Group| now.saturating_duration_since(group.began) < TTL_FROM_END;
         if let Some(group) = self.0.front().filter(is_current) {
             return Arc::downgrade(&group.bodies);
         }
@@ -44,7 +44,7 @@ impl Streams {
     pub(super) fn load(&self, now: Instant) -> u32 {
         let (mut young, mut old) = (0_u32, 0_u32);
         for group in &self.0 {
-            if now.saturating_duration_since(group.began) < REMEMBERED {
+            if now.saturating_duration_since(group.began) < TTL_FROM_START {
                 young = young.saturating_add(group.open());
             } else if old < OLD_STREAMS {
                 old = old.saturating_add(group.open());

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::classify::{Failure, Outcome};
 use crate::error::ConfigError;
-use crate::layer::{StackDeadline, Trial};
+use crate::layer::{DryRun, StackDeadline};
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, MutexGuard};
 use crate::telemetry::minor_event;
@@ -43,8 +43,8 @@ pub(super) struct Circuit {
     pub(super) reports: Reports,
     log: CircuitLog,
     pub(super) stack_deadline: StackDeadline,
-    /// Follows [`Policy::is_trial`].
-    pub(super) trial: Trial,
+    /// Follows [`Policy::is_dry_run`].
+    pub(super) trial: DryRun,
 }
 
 /// The failure of a call.
@@ -76,10 +76,10 @@ impl Circuit {
         config.validate()?;
         let policy = Policy::new(config);
         let reports = Reports::new(name);
-        let trial = Trial::new();
+        let trial = DryRun::new();
         if policy.config.trial {
-            trial.prepare(reports.calls.scope(), &KINDS);
-            trial.turn(policy.is_trial());
+            trial.prepare(reports.calls.labels(), &KINDS);
+            trial.turn(policy.is_dry_run());
         }
         Ok(Self {
             shards: Shards::new(&policy.config, policy.phase(), now),
@@ -100,7 +100,7 @@ impl Circuit {
         reason = "a permit that is returned in memory must be copied"
     )]
     pub(super) fn admit(&self, now: Instant) -> Result<Permit, Rejected> {
-        let scope = self.reports.calls.scope();
+        let scope = self.reports.calls.labels();
         self.log.observe_call(scope, &self.shards, now);
         let admission = match self.shards.admit(now) {
             Some(Ok(permit)) => return Ok(permit),
@@ -407,19 +407,19 @@ impl Circuit {
         transitions: [Option<Transition>; 2],
         failure: Option<&dyn fmt::Display>,
     ) {
-        let is_trial = policy.is_trial();
-        self.trial.turn(is_trial);
+        let is_dry_run = policy.is_dry_run();
+        self.trial.turn(is_dry_run);
         self.shards.set_phase(policy.phase());
         let shown = policy.show(transitions);
         let stats = policy.opened_by().unwrap_or_default();
         drop(policy);
         self.reports.transitions(shown);
-        let scope = self.reports.calls.scope();
+        let scope = self.reports.calls.labels();
         for transition in shown.into_iter().flatten() {
             let facts = Facts { stats, failure };
             self.log.record(scope, transition, facts, &self.shards);
         }
-        if is_trial {
+        if is_dry_run {
             for Transition { from, to, .. } in transitions.into_iter().flatten() {
                 let what = "the circuit would change its state without the trial";
                 minor_event(scope, what, format_args!("from {from} to {to}"));
@@ -450,13 +450,13 @@ impl Circuit {
         }
     }
 
-    pub(super) fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
-        self.policy.lock().is_at_rest(idle, now)
+    pub(super) fn is_evictable(&self, idle: Duration, now: Instant) -> bool {
+        self.policy.lock().is_evictable(idle, now)
     }
 
-    pub(super) fn preload(&self) {
-        self.reports.calls.preload();
-        self.shards.preload();
+    pub(super) fn prefetch(&self) {
+        self.reports.calls.prefetch();
+        self.shards.prefetch();
     }
 
     pub(super) fn replace_rng(&self, rng: Rng) {
@@ -476,7 +476,7 @@ impl Circuit {
 
     pub(super) fn reconfigure(&self, config: BreakerConfig) {
         if config.trial {
-            self.trial.prepare(self.reports.calls.scope(), &KINDS);
+            self.trial.prepare(self.reports.calls.labels(), &KINDS);
         }
         let now = time::now();
         let mut policy = self.policy.lock();
@@ -494,7 +494,7 @@ impl Circuit {
         let phase = policy.phase();
         let left = |until: Instant| until.saturating_duration_since(now);
         let time_left = match phase.mode {
-            _ if policy.is_trial() => None,
+            _ if policy.is_dry_run() => None,
             Mode::Open(until) => Some(until.map_or(Duration::MAX, left)),
             Mode::ForcedOpen => Some(Duration::MAX),
             Mode::Closed | Mode::Ramp | Mode::HalfOpen | Mode::Disabled => None,
@@ -502,7 +502,7 @@ impl Circuit {
         let stats = policy.opened_by().unwrap_or_else(|| self.shards.stats(now));
         let snapshot = BreakerSnapshot {
             state: policy.shown_state(),
-            trial_state: policy.is_trial().then(|| phase.mode.state()),
+            trial_state: policy.is_dry_run().then(|| phase.mode.state()),
             epoch: phase.epoch.0,
             counts: stats.counts,
             consecutive_failures: stats.consecutive_failures,

@@ -10,8 +10,8 @@
 use std::mem::take;
 use std::time::Duration;
 
+use crate::failure_history::FailureHistory;
 use crate::time::Instant;
-use crate::verdict::Results;
 
 use super::window::{Counts, Window};
 
@@ -60,7 +60,7 @@ pub(super) struct Failed {
 
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
-    pub(super) results: Results,
+    pub(super) results: FailureHistory,
     run: Option<Run>,
     in_flight: u64,
     latest_success: u64,
@@ -113,9 +113,9 @@ impl Evidence {
         run.took = run.took.saturating_add(failed.took);
     }
 
-    pub(super) const fn forget_run(&mut self) {
+    pub(super) const fn reset_streak(&mut self) {
         self.run = None;
-        self.results.forget_run();
+        self.results.reset_streak();
     }
 
     /// Returns the number of ended calls, and of those in flight that the window does not stand
@@ -145,7 +145,7 @@ impl Evidence {
         let is_latest = |run: &Run| run.latest.began >= self.latest_success;
         self.run.filter(is_latest).is_some_and(|run| {
             self.results.is_down()
-                && f64::from(self.results.run()) >= FAILURES_PER_PENDING * self.pending(lease)
+                && f64::from(self.results.streak()) >= FAILURES_PER_PENDING * self.pending(lease)
                 && run.last.saturating_duration_since(run.began) >= delay.saturating_mul(PAYOFF)
         })
     }
@@ -178,7 +178,7 @@ impl Evidence {
     }
 
     fn mean_failure(&self) -> Duration {
-        let mean = |run: Run| run.took.checked_div(self.results.run());
+        let mean = |run: Run| run.took.checked_div(self.results.streak());
         self.run.and_then(mean).unwrap_or_default()
     }
 

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use crate::failure_history::has_hung;
 use crate::time::{Instant, nanos};
-use crate::verdict::has_hung;
 
 use super::config::{BreakerConfig, Cancelled};
 

@@ -7,9 +7,9 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::layer::{Figures, StackDeadline, Steer, Trial, Validate, handle};
+use crate::layer::{DryRun, LayerControl, LayerStats, StackDeadline, Validate, handle};
 use crate::sync::ShardedArc;
-use crate::telemetry::{Calls, Scope};
+use crate::telemetry::{Calls, Labels};
 use crate::time::{self, Age, Instant};
 use crate::value::{Name, Rng};
 
@@ -213,13 +213,13 @@ impl BreakerHandle {
     }
 }
 
-impl Steer for BreakerHandle {
+impl LayerControl for BreakerHandle {
     type Config = BreakerConfig;
 
     const VALIDATE: Validate<BreakerConfig> = BreakerConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.reports.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.reports.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -234,19 +234,19 @@ impl Steer for BreakerHandle {
         self.shared.reconfigure(config);
     }
 
-    fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
-        self.shared.is_at_rest(idle, now)
+    fn is_evictable(&self, idle: Duration, now: Instant) -> bool {
+        self.shared.is_evictable(idle, now)
     }
 
     fn is_degraded(&self) -> bool {
         !self.state().admits()
     }
 
-    fn trial(&self) -> Option<&Trial> {
+    fn dry_run(&self) -> Option<&DryRun> {
         Some(&self.shared.trial)
     }
 
-    fn figures(&self, now: Instant) -> Option<Figures> {
+    fn stats(&self, now: Instant) -> Option<LayerStats> {
         let snapshot = self.snapshot();
         let (state, calls, failures) = (snapshot.state(), snapshot.calls(), snapshot.failures());
         let (slow, probes) = (snapshot.slow(), snapshot.failed_probations());
@@ -265,7 +265,7 @@ impl Steer for BreakerHandle {
             Some(_) => "; in trial: not enforced",
             None => "",
         };
-        let figures = Figures::new("circuit", text)
+        let figures = LayerStats::new("circuit", text)
             .note(calls > 0, format!(", {failures} of {calls} calls failed"))
             .note(slow > 0, format!(", {slow} slow"))
             .note(probes > 0, format!("; failed rounds of probes: {probes}"))
@@ -280,7 +280,7 @@ impl Steer for BreakerHandle {
         Some(figures.has_calls(calls > 0))
     }
 
-    fn preload(&self) {
-        self.shared.preload().preload();
+    fn prefetch(&self) {
+        self.shared.prefetch().prefetch();
     }
 }

@@ -4,16 +4,16 @@
 
 use std::fmt;
 
+use crate::failure_history::TTL_FROM_END;
 use crate::sync::{Lock, Toggle};
-use crate::telemetry::{Scope, event, minor_event};
+use crate::telemetry::{Labels, event, minor_event};
 use crate::time::{self, Instant};
-use crate::verdict::QUIET;
 
 use super::opening::CallStats;
 use super::shards::Shards;
 use super::state::{Cause, Epoch, Opened, State, Transition};
 
-/// A circuit flaps if it opens again this often, each time less than [`QUIET`] after it closed.
+/// A circuit flaps if it opens again this often, each time less than [`TTL_FROM_END`] after it closed.
 /// Its outage then lasts until it stays closed.
 const RELAPSES: u32 = 2;
 
@@ -82,19 +82,19 @@ impl CircuitLog {
 
     /// Logs the end of the flapping, once the circuit has stayed closed.
     #[inline]
-    pub(super) fn observe_call(&self, scope: &Scope, shards: &Shards, now: Instant) {
+    pub(super) fn observe_call(&self, scope: &Labels, shards: &Shards, now: Instant) {
         if self.awaits_end.is_on() {
             self.end_if_quiet(scope, shards, now);
         }
     }
 
     #[cold]
-    fn end_if_quiet(&self, scope: &Scope, shards: &Shards, now: Instant) {
+    fn end_if_quiet(&self, scope: &Labels, shards: &Shards, now: Instant) {
         let mut locked = self.history.lock();
         let Some(history) = locked.as_mut() else {
             return;
         };
-        let is_quiet = |closed: &Instant| now.saturating_duration_since(*closed) >= QUIET;
+        let is_quiet = |closed: &Instant| now.saturating_duration_since(*closed) >= TTL_FROM_END;
         let Some(closed) = history.closed.filter(is_quiet) else {
             return;
         };
@@ -114,7 +114,7 @@ impl CircuitLog {
 
     pub(super) fn record(
         &self,
-        scope: &Scope,
+        scope: &Labels,
         transition: Transition,
         facts: Facts<'_>,
         shards: &Shards,
@@ -236,7 +236,7 @@ impl History {
             outage.failed = outage.failed.saturating_add(failed);
         }
         is_new.then_some(())?;
-        let is_soon = |closed| now.saturating_duration_since(closed) < QUIET;
+        let is_soon = |closed| now.saturating_duration_since(closed) < TTL_FROM_END;
         self.relapses = if opened.cause != Cause::Handle && closed.is_some_and(is_soon) {
             self.relapses.saturating_add(1)
         } else {

@@ -410,7 +410,7 @@ mod opening;
 mod permit;
 mod policy;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod ramp;
 mod report;
 mod service;

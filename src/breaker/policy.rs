@@ -23,8 +23,8 @@ mod trial;
 use std::time::Duration;
 
 use crate::classify::Outcome;
+use crate::failure_history::{FailureExpiry, TTL_FROM_END};
 use crate::time::Instant;
-use crate::verdict::{Expiry, QUIET};
 
 use super::config::BreakerConfig;
 use super::evidence::Evidence;
@@ -55,7 +55,7 @@ pub(super) struct Policy {
     pub(super) last_cause: Option<Cause>,
     opened_by: CallStats,
     pub(super) evidence: Evidence,
-    expiry: Expiry,
+    expiry: FailureExpiry,
     departures: Departures,
     /// `Some` while the circuit goes back and forth between open and half-open.
     probing: Option<Probing>,
@@ -102,7 +102,7 @@ impl Policy {
             last_cause: None,
             opened_by: CallStats::default(),
             evidence: Evidence::default(),
-            expiry: Expiry::default(),
+            expiry: FailureExpiry::default(),
             departures: Departures::default(),
             probing: None,
         }
@@ -130,7 +130,7 @@ impl Policy {
                 Some(self.begin_probation(until))
             }
             _ if self.do_probes_survive(now) => {
-                self.evidence.forget_run();
+                self.evidence.reset_streak();
                 Some(self.close(now))
             }
             _ => None,
@@ -189,7 +189,7 @@ impl Policy {
         now: Instant,
     ) -> bool {
         let usual = self.evidence.results.usual_duration();
-        let run = self.evidence.results.run();
+        let run = self.evidence.results.streak();
         how.is_failure(&self.config, age, usual)
             && self.departures.counts(&self.config, run, age, now)
     }
@@ -200,8 +200,8 @@ impl Policy {
     pub(super) fn forget_expired(&mut self, began: Instant) -> bool {
         let has_expired = self.expired_at(began).is_some();
         if has_expired {
-            self.expiry = Expiry::default();
-            self.evidence.forget_run();
+            self.expiry = FailureExpiry::default();
+            self.evidence.reset_streak();
         }
         has_expired
     }
@@ -212,7 +212,7 @@ impl Policy {
         self.expiry.record(began, now);
         let open = self.config.open_max.filter(|max| *max != Duration::MAX);
         let open = open.unwrap_or(*self.config.open_base);
-        self.expiry.extend(now, open.saturating_add(QUIET));
+        self.expiry.extend(now, open.saturating_add(TTL_FROM_END));
     }
 
     /// Opens the circuit if a bad result of `epoch` exceeds a limit. `stats` already include the
@@ -287,7 +287,7 @@ impl Policy {
         let outcome = half_open.stale_outcome(probe, now);
         if outcome == Outcome::Success {
             // The outage may go on. If its failures counted as usual, the circuit would open late.
-            self.evidence.forget_run();
+            self.evidence.reset_streak();
         }
         outcome
     }
@@ -310,13 +310,13 @@ impl Policy {
     pub(super) fn reset(&mut self) -> Transition {
         self.failed_probations = 0;
         self.evidence = Evidence::default();
-        self.expiry = Expiry::default();
+        self.expiry = FailureExpiry::default();
         self.enter(CircuitState::Closed(None), None)
     }
 
     /// Opens the circuit for `duration`.
     pub(super) fn open_for(&mut self, duration: Duration, now: Instant) -> Transition {
-        self.expiry = Expiry::default();
+        self.expiry = FailureExpiry::default();
         self.open(now, duration, Cause::Handle)
     }
 
@@ -351,14 +351,14 @@ impl Policy {
     }
 
     /// Returns true if a new circuit can replace this one, which has had no call for `idle`.
-    pub(super) fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
+    pub(super) fn is_evictable(&self, idle: Duration, now: Instant) -> bool {
         let is_long_past = |until| now.saturating_duration_since(until) >= idle;
         match &self.state {
             CircuitState::Closed(_) => true,
             CircuitState::Disabled => !self.config.enabled,
             CircuitState::ForcedOpen => false,
             // The verdict of a trial must not keep another key from getting a stack.
-            _ if self.is_trial() => true,
+            _ if self.is_dry_run() => true,
             _ if self.last_cause == Some(Cause::Handle) => false,
             CircuitState::Open(until) => until.is_some_and(is_long_past),
             CircuitState::HalfOpen(half_open) => half_open.in_flight() == 0,

@@ -7,7 +7,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::error::Kind;
 use crate::sync;
-use crate::telemetry::{Calls, Counter, Gauge, Scope};
+use crate::telemetry::{Calls, Counter, Gauge, Labels};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
@@ -31,7 +31,7 @@ pub(super) struct Reports {
 
 impl Reports {
     pub(super) fn new(name: Name) -> Self {
-        let scope = Scope::new("breaker", name);
+        let scope = Labels::new("breaker", name);
         let gauge = |state: State| {
             scope.gauge_by(
                 "mainstay_breaker_state",
@@ -68,7 +68,7 @@ impl Reports {
     }
 
     pub(super) fn name(&self) -> Name {
-        self.calls.scope().name()
+        self.calls.labels().name()
     }
 
     pub(super) fn watch(&self) -> StateWatch {

@@ -75,7 +75,7 @@ impl Shards {
         }
     }
 
-    pub(super) fn preload(&self) {
+    pub(super) fn prefetch(&self) {
         std::hint::black_box((self.origin, self.by_thread.mine()));
     }
 

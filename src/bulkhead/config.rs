@@ -267,7 +267,7 @@ impl BulkheadConfig {
     }
 
     /// Returns true if the layer is in trial. A layer that is off decides nothing.
-    pub(super) const fn is_trial(&self) -> bool {
+    pub(super) const fn is_dry_run(&self) -> bool {
         self.enabled && self.trial
     }
 

@@ -7,9 +7,9 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Figures, StackDeadline, Steer, Trial, Validate, handle};
+use crate::layer::{DryRun, LayerControl, LayerStats, StackDeadline, Validate, handle};
 use crate::sync::ShardedArc;
-use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope, event, warning};
+use crate::telemetry::{Calls, Gauge, Histogram, Labels, Metered, event, warning};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
@@ -44,7 +44,7 @@ pub(super) struct Shared {
     pub(super) semaphore: Semaphore,
     pub(super) adaptive: Adaptive,
     pub(super) shedder: Shedder,
-    pub(super) trial: Trial,
+    pub(super) trial: DryRun,
     calls: Calls,
     pub(super) stack_deadline: StackDeadline,
     pub(super) in_flight: Gauge,
@@ -53,8 +53,8 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn scope(&self) -> &Scope {
-        self.calls.scope()
+    pub(super) fn labels(&self) -> &Labels {
+        self.calls.labels()
     }
 
     /// Releases one permit.
@@ -71,17 +71,17 @@ impl Shared {
             change(config);
             after = config.unused();
             // Under the lock, so that the limit of a trial is never enforced for a moment.
-            self.trial.turn(config.is_trial());
+            self.trial.turn(config.is_dry_run());
             self.shedder.configure(config);
         });
         self.adaptive.publish(&self.semaphore);
         if after != before {
-            warn_of_unused(self.scope(), after);
+            warn_of_unused(self.labels(), after);
         }
     }
 }
 
-fn warn_of_unused(scope: &Scope, why: Option<&'static str>) {
+fn warn_of_unused(scope: &Labels, why: Option<&'static str>) {
     if let Some(why) = why {
         warning(scope, "a setting has no effect", format_args!("{why}"));
     }
@@ -105,9 +105,9 @@ impl BulkheadLayer {
     ) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        let scope = Scope::new("bulkhead", name.into());
-        let trial = Trial::new();
-        if config.is_trial() {
+        let scope = Labels::new("bulkhead", name.into());
+        let trial = DryRun::new();
+        if config.is_dry_run() {
             trial.prepare(&scope, &KINDS);
             trial.turn(true);
         }
@@ -270,7 +270,7 @@ impl BulkheadHandle {
             .concurrency(concurrency)
             .validate()?;
         (self.shared).reconfigure(|config| config.concurrency = concurrency.into());
-        let scope = self.shared.calls.scope();
+        let scope = self.shared.calls.labels();
         event(
             scope,
             "the bulkhead was resized",
@@ -280,13 +280,13 @@ impl BulkheadHandle {
     }
 }
 
-impl Steer for BulkheadHandle {
+impl LayerControl for BulkheadHandle {
     type Config = BulkheadConfig;
 
     const VALIDATE: Validate<BulkheadConfig> = BulkheadConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -298,13 +298,13 @@ impl Steer for BulkheadHandle {
     }
 
     fn apply(&self, config: BulkheadConfig) {
-        if config.is_trial() {
-            self.shared.trial.prepare(self.scope(), &KINDS);
+        if config.is_dry_run() {
+            self.shared.trial.prepare(self.labels(), &KINDS);
         }
         self.shared.reconfigure(|old| *old = config);
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         self.in_flight() == 0
     }
 
@@ -315,11 +315,11 @@ impl Steer for BulkheadHandle {
         is_enforced && (state.in_flight >= state.limit || is_behind)
     }
 
-    fn trial(&self) -> Option<&Trial> {
+    fn dry_run(&self) -> Option<&DryRun> {
         Some(&self.shared.trial)
     }
 
-    fn figures(&self, now: Instant) -> Option<Figures> {
+    fn stats(&self, now: Instant) -> Option<LayerStats> {
         let (state, shedder) = (self.snapshot(), &self.shared.shedder);
         let lag = shedder.recent_lag(now).map(|lag| lag.as_secs_f64());
         let (of_key, unused) = (shedder.most_of_one_key(), state.config.unused());
@@ -328,7 +328,7 @@ impl Steer for BulkheadHandle {
         } else {
             "rejecting"
         };
-        let figures = Figures::new(
+        let figures = LayerStats::new(
             "in flight",
             format!("{} of {}", state.in_flight, state.limit),
         )
@@ -347,7 +347,7 @@ impl Steer for BulkheadHandle {
         )
         .note(unused.is_some(), format!("; {}", unused.unwrap_or("")))
         .note(!state.config.enabled, "; off: no limit")
-        .note(state.config.is_trial(), "; in trial: not enforced")
+        .note(state.config.is_dry_run(), "; in trial: not enforced")
         .value("most_of_one_key", of_key)
         .value("lag_seconds", lag)
         .value("in_flight", state.in_flight)
@@ -357,8 +357,8 @@ impl Steer for BulkheadHandle {
         Some(figures.has_calls(state.in_flight > 0))
     }
 
-    fn preload(&self) {
-        self.shared.preload().calls.preload();
+    fn prefetch(&self) {
+        self.shared.prefetch().calls.prefetch();
         std::hint::black_box(self.in_flight());
     }
 }

@@ -303,7 +303,7 @@ mod model_tests;
 mod permit;
 mod policy;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod semaphore;
 mod service;
 mod shedder;

@@ -7,9 +7,9 @@ use std::task::{Poll, Waker};
 
 use crate::context::Deadline;
 use crate::error::{Executed, Kind, Rejection};
-use crate::layer::{Claim, Cutoff};
+use crate::layer::{AdmissionGuard, DeadlineTimer};
 use crate::sync::ShardedRef;
-use crate::telemetry::{Metered as _, Tally};
+use crate::telemetry::{CallGuard, Metered as _};
 use crate::time::{self, Timer};
 
 use super::adaptive::Measurement;
@@ -21,7 +21,7 @@ use super::waiters::Ticket;
 /// The permit of one call in flight. It is released on drop.
 #[derive(Debug)]
 pub struct Permit {
-    tally: Tally<Shared, ShardedRef<Shared>>,
+    tally: CallGuard<Shared, ShardedRef<Shared>>,
     /// Only if the permit has other owners, or the call has a key. The lease then releases it.
     lease: Option<Arc<Lease>>,
 }
@@ -33,7 +33,10 @@ impl Permit {
         clippy::inline_always,
         reason = "a permit that is returned in memory must be copied"
     )]
-    pub(super) fn new(tally: Tally<Shared, ShardedRef<Shared>>, lease: Option<Arc<Lease>>) -> Self {
+    pub(super) fn new(
+        tally: CallGuard<Shared, ShardedRef<Shared>>,
+        lease: Option<Arc<Lease>>,
+    ) -> Self {
         if let Some(lease) = &lease {
             lease.set_permit();
         }
@@ -44,7 +47,10 @@ impl Permit {
 
     /// Creates the stand-in for a call that passes only because of a trial. Its lease has no
     /// permit, so nothing is released.
-    pub(super) const fn empty(tally: Tally<Shared, ShardedRef<Shared>>, lease: Arc<Lease>) -> Self {
+    pub(super) const fn empty(
+        tally: CallGuard<Shared, ShardedRef<Shared>>,
+        lease: Arc<Lease>,
+    ) -> Self {
         Self {
             tally,
             lease: Some(lease),
@@ -113,7 +119,7 @@ pub(super) struct Admitted {
     pub(super) permit: Permit,
     /// Only if the limit is adaptive.
     pub(super) measurement: Option<Measurement>,
-    cutoff: Cutoff,
+    cutoff: DeadlineTimer,
 }
 
 impl Admitted {
@@ -124,19 +130,19 @@ impl Admitted {
             measurement: Measurement::start(shared, may_upload),
             cutoff: shared
                 .stack_deadline
-                .cutoff(|| Some(deadline), shared.calls()),
+                .deadline_timer(|| Some(deadline), shared.calls()),
             permit,
         }
     }
 }
 
-impl Claim for Admitted {
+impl AdmissionGuard for Admitted {
     const LAYER: &'static str = "bulkhead";
 
     type Shared = Shared;
 
     #[inline]
-    fn tally(&mut self) -> &mut Tally<Shared, ShardedRef<Shared>> {
+    fn call_guard(&mut self) -> &mut CallGuard<Shared, ShardedRef<Shared>> {
         &mut self.permit.tally
     }
 
@@ -148,7 +154,7 @@ impl Claim for Admitted {
     }
 
     #[inline]
-    fn cutoff(&mut self) -> Option<&mut Cutoff> {
+    fn deadline_timer(&mut self) -> Option<&mut DeadlineTimer> {
         Some(&mut self.cutoff)
     }
 
@@ -164,13 +170,13 @@ impl Claim for Admitted {
 pub(super) struct QueuePlace {
     ticket: Option<Ticket>,
     lease: Option<Arc<Lease>>,
-    tally: Tally<Shared, ShardedRef<Shared>>,
+    tally: CallGuard<Shared, ShardedRef<Shared>>,
 }
 
 impl QueuePlace {
     pub(super) fn new(
         ticket: Ticket,
-        tally: Tally<Shared, ShardedRef<Shared>>,
+        tally: CallGuard<Shared, ShardedRef<Shared>>,
         lease: Option<Arc<Lease>>,
     ) -> Self {
         let ticket = Some(ticket);
@@ -214,7 +220,7 @@ impl QueuePlace {
             return None;
         }
         self.ticket = None;
-        let permit = Permit::new(self.tally.hand_on(), self.lease.take());
+        let permit = Permit::new(self.tally.transfer(), self.lease.take());
         self.tally.waiting.decrement(1.0);
         Some(permit)
     }
@@ -229,7 +235,7 @@ impl Drop for QueuePlace {
     }
 }
 
-fn reject(tally: &mut Tally<Shared, ShardedRef<Shared>>, expired: Expired) -> Rejection {
+fn reject(tally: &mut CallGuard<Shared, ShardedRef<Shared>>, expired: Expired) -> Rejection {
     let mut reject = |kind| tally.reject(kind, Executed::No);
     match expired {
         Expired::Queue { retry_hint } => reject(Kind::QueueTimeout).with_retry_after(retry_hint),

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 /// Pressure counts for these times from the start of its call, and from its end. They are those of
-/// `verdict.rs`.
+/// `failure_history.rs`.
 pub(super) const REMEMBERED: Duration = Duration::from_secs(55);
 const QUIET: Duration = Duration::from_secs(25);
 

@@ -10,7 +10,7 @@ use crate::context::{Ambient, CallContext, Caller, CallerKey, Deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::layer::Admission;
 use crate::sync::{ShardedArc, ShardedRef};
-use crate::telemetry::{End, Metered as _, Tally};
+use crate::telemetry::{CallGuard, End, Metered as _};
 use crate::time;
 
 use super::layer::Shared;
@@ -48,7 +48,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         X: CallContext<Req>,
     {
         let _deadline = self.shared.stack_deadline.enter();
-        let mut tally = Tally::by(&*self.shared);
+        let mut tally = CallGuard::start(&*self.shared);
         let semaphore = &self.shared.semaphore;
         let adaptive = &self.shared.adaptive;
         let was_trial = self.shared.trial.is_on();
@@ -56,13 +56,13 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
             self.shared.trial.count_call();
         }
         // A verdict may come from the settings before or after a change.
-        let is_trial = || was_trial || self.shared.trial.is_on();
+        let is_dry_run = || was_trial || self.shared.trial.is_on();
         let key = self.take_key(was_trial);
         let deadline = self.context.deadline(&request).unwrap_or(Deadline::NEVER);
         if let Err(rejection) = self.check(&request, deadline, key) {
-            if is_trial() {
+            if is_dry_run() {
                 self.shared.trial.count_rejection(rejection.kind(), key);
-                let tally = tally.hand_to(self.shared.hold());
+                let tally = tally.into_owned(self.shared.hold());
                 return self.pass_without_permit(request, deadline, tally, None);
             }
             tally.end(End::Rejected(rejection.kind()));
@@ -79,12 +79,12 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
             && !matches!(method(), "GET" | "HEAD");
         match semaphore.acquire(arrival) {
             AcquireResult::Permit => {
-                let permit = Permit::new(tally.hand_to(self.shared.hold()), lease);
+                let permit = Permit::new(tally.into_owned(self.shared.hold()), lease);
                 let admitted = Admitted::new(permit, deadline, may_upload);
                 Admission::now(&mut self.inner, request, deadline, admitted)
             }
             AcquireResult::Queued(ticket, settings) => {
-                let place = QueuePlace::new(ticket, tally.hand_to(self.shared.hold()), lease);
+                let place = QueuePlace::new(ticket, tally.into_owned(self.shared.hold()), lease);
                 adaptive.widen_if_stalled(semaphore);
                 let now = time::now();
                 let wait = Wait::for_permit(now, deadline, settings);
@@ -94,9 +94,9 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
                 };
                 Admission::later(self.inner.clone(), request, now, deadline, turn)
             }
-            AcquireResult::Full { .. } if is_trial() => {
+            AcquireResult::Full { .. } if is_dry_run() => {
                 self.shared.trial.count_rejection(Kind::BulkheadFull, key);
-                let tally = tally.hand_to(self.shared.hold());
+                let tally = tally.into_owned(self.shared.hold());
                 self.pass_without_permit(request, deadline, tally, lease)
             }
             AcquireResult::Full { retry_hint } => {
@@ -136,7 +136,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         };
         shared
             .shedder
-            .check(&call, semaphore, shared.scope())
+            .check(&call, semaphore, shared.labels())
             .map_err(|(shed, retry_hint)| {
                 shared.adaptive.widen_if_stalled(semaphore);
                 shared
@@ -150,9 +150,9 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
     /// Returns the key that the call counts against. A rate limit in trial must not start the
     /// default limit for each key, which would reject calls.
     #[inline]
-    fn take_key(&self, is_trial: bool) -> Option<CallerKey> {
+    fn take_key(&self, is_dry_run: bool) -> Option<CallerKey> {
         let caller = Caller::take()?;
-        let applies = !caller.is_trial || is_trial || self.shared.shedder.has_key_concurrency();
+        let applies = !caller.is_dry_run || is_dry_run || self.shared.shedder.has_key_concurrency();
         applies.then_some(caller.key)
     }
 
@@ -177,7 +177,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         &mut self,
         mut request: Req,
         deadline: Deadline,
-        tally: Tally<Shared, ShardedRef<Shared>>,
+        tally: CallGuard<Shared, ShardedRef<Shared>>,
         lease: Option<Arc<Lease>>,
     ) -> Admission<S, Req, Admitted>
     where

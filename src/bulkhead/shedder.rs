@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::context::{CallerKey, Deadline, Priority};
 use crate::error::Kind;
 use crate::sync::{Lock, Settings, Toggle};
-use crate::telemetry::{Counter, Scope, warning};
+use crate::telemetry::{Counter, Labels, warning};
 use crate::time::{self, Instant};
 
 use super::lag::Reading;
@@ -123,7 +123,7 @@ impl Shedder {
         &self,
         call: &Call<impl Fn() -> Priority>,
         semaphore: &Semaphore,
-        scope: &Scope,
+        scope: &Labels,
     ) -> Result<(), (Shed, Duration)> {
         let config = self.config.get();
         let shed = if self.is_behind(&config, call) {
@@ -187,7 +187,7 @@ impl Shedder {
     }
 
     #[cold]
-    fn count(&self, shed: Shed, scope: &Scope) {
+    fn count(&self, shed: Shed, scope: &Labels) {
         let counter = |shed: Shed| {
             scope.counter_by(
                 "mainstay_bulkhead_shed_total",

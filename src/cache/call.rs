@@ -11,7 +11,7 @@ use tower::Service;
 use crate::classify::{Classify, Outcome as Class};
 use crate::context::{Deadline, Priority};
 use crate::error::{Executed, Kind, Rejection, StackError};
-use crate::telemetry::{End, Tally};
+use crate::telemetry::{CallGuard, End};
 use crate::time::{self, Instant, Timer};
 
 use super::fetch::{Fetch, Outcome, WaiterResult, lost};
@@ -29,7 +29,7 @@ pub(super) struct Call<R: Storage, K> {
     query: Arc<R::Query>,
     limits: CallerLimits,
     began: Instant,
-    guard: Tally<Shared>,
+    guard: CallGuard<Shared>,
 }
 
 /// The source of a call's result.
@@ -48,7 +48,7 @@ impl<R: Storage, K> Call<R, K> {
         layer: Arc<CacheLayer<R, K>>,
         query: R::Query,
         limits: CallerLimits,
-        guard: Tally<Shared>,
+        guard: CallGuard<Shared>,
     ) -> Self {
         Self {
             layer,
@@ -89,7 +89,7 @@ impl<R: Storage, K> Call<R, K> {
             }
         };
         self.guard.count(status);
-        self.guard.answered(&result);
+        self.guard.record_result(&result);
         result
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::error::ConfigError;
-use crate::telemetry::{Scope, warning};
+use crate::telemetry::{Labels, warning};
 
 const GIB: u64 = 1 << 30;
 
@@ -162,7 +162,7 @@ impl CacheConfig {
 
     /// Warns if `body_max` is above `capacity`. That is not an error, because a body that is too
     /// long to store is still shared with the waiting calls.
-    pub(super) fn warn_if_body_max_too_large(&self, scope: &Scope) {
+    pub(super) fn warn_if_body_max_too_large(&self, scope: &Labels) {
         let limit = self.capacity.max(Self::default().body_max);
         if self.body_max > limit && self.entries > 0 {
             warning(

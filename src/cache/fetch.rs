@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tower::{BoxError, Service};
 
 use crate::classify::{Classify, Outcome as Class};
-use crate::context::{Carried, Degraded, Priority, injected};
+use crate::context::{CapturedContext, Degraded, Priority, injected};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::{CallSpan, Metered};
 use crate::time::{self, Timer, runtime};
@@ -68,7 +68,7 @@ impl<R: Storage, K> Fetch<R, K> {
         Req: Send + 'static,
     {
         R::detach(&mut request, self.stale.as_ref().map(|entry| &entry.value));
-        let context = Carried::without_deadline(self.priority);
+        let context = CapturedContext::without_deadline(self.priority);
         let (deliver, delivery) = oneshot::channel();
         let task = async move {
             let config = CacheConfig::clone(&self.layer.shared.settings.get());

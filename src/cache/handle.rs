@@ -6,9 +6,9 @@ use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Figures, Steer, Validate, handle};
+use crate::layer::{LayerControl, LayerStats, Validate, handle};
 use crate::sync::{Lock, Number, Settings};
-use crate::telemetry::{Calls, Counter, Metered, Scope, warning};
+use crate::telemetry::{Calls, Counter, Labels, Metered, warning};
 use crate::time::Instant;
 use crate::value::Name;
 
@@ -57,7 +57,7 @@ impl Shared {
         contents: Arc<dyn Contents>,
         check: Validate<CacheConfig>,
     ) -> Self {
-        let scope = Scope::new("cache", name);
+        let scope = Labels::new("cache", name);
         config.warn_if_body_max_too_large(&scope);
         let results = STATUSES.map(|(_, label)| {
             let counter = scope.counter_by(
@@ -125,7 +125,7 @@ impl Shared {
         });
         if let Some(misses) = due {
             let what = "the cache reuses nothing";
-            warning(self.calls.scope(), what, format_args!("{misses}"));
+            warning(self.calls.labels(), what, format_args!("{misses}"));
         }
     }
 
@@ -133,7 +133,7 @@ impl Shared {
         if let Bypass::Identity { place, remedy } = reason {
             self.warned.call_once(|| {
                 warning(
-                    self.calls.scope(),
+                    self.calls.labels(),
                     "requests bypass the cache",
                     format_args!("the {place} may identify a user; {remedy}"),
                 );
@@ -151,7 +151,7 @@ impl Metered for Shared {
 impl fmt::Debug for Shared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shared")
-            .field("scope", self.calls.scope())
+            .field("scope", self.calls.labels())
             .field("settings", &self.settings)
             .finish_non_exhaustive()
     }
@@ -186,13 +186,13 @@ impl CacheHandle {
     }
 }
 
-impl Steer for CacheHandle {
+impl LayerControl for CacheHandle {
     type Config = CacheConfig;
 
     const VALIDATE: Validate<CacheConfig> = CacheConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -208,7 +208,7 @@ impl Steer for CacheHandle {
     }
 
     fn apply(&self, config: CacheConfig) {
-        config.warn_if_body_max_too_large(self.scope());
+        config.warn_if_body_max_too_large(self.labels());
         let _changing = self.shared.changing.lock();
         let old = self.current();
         self.shared.settings.set(config.clone());
@@ -219,7 +219,7 @@ impl Steer for CacheHandle {
         }
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         self.shared.contents.fetches() == 0
     }
 
@@ -229,12 +229,12 @@ impl Steer for CacheHandle {
 
     #[expect(clippy::cast_possible_truncation, reason = "whole numbers")]
     #[expect(clippy::cast_sign_loss, reason = "counts")]
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         let contents = &self.shared.contents;
         let (used, fetches) = (contents.used(), contents.fetches());
         let all = STATUSES.iter().zip(&self.shared.results);
         let totals = all.map(|((_, label), (_, total))| (*label, total.get() as u64));
-        let mut stats = Figures::new("cache", format!("{:.0} % full", 100.0 * used));
+        let mut stats = LayerStats::new("cache", format!("{:.0} % full", 100.0 * used));
         for (label, total) in totals.clone() {
             stats = stats.note(total > 0, format_args!(", {total} {label}"));
         }

@@ -170,7 +170,7 @@ mod layer;
 mod loom_tests;
 mod misses;
 mod policy;
-mod presets;
+mod protocols;
 mod rules;
 mod service;
 #[cfg(feature = "stack")]

@@ -10,7 +10,7 @@ use tower::Service;
 
 use crate::classify::{ByError, Classify};
 use crate::error::StackError;
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 
 use super::call::Call;
 use super::{Bypass, CacheLayer, CacheStatus, Route, Rules, Storage};
@@ -59,7 +59,7 @@ where
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        let mut call_guard = Tally::new(&self.layer.shared);
+        let mut call_guard = CallGuard::new(&self.layer.shared);
         let Self { inner, layer, id } = self.clone();
         let deadline = layer.stack_deadline.start();
         ResponseFuture(Box::pin(deadline.scope(async move {
@@ -84,7 +84,7 @@ where
                 layer.shared.note_bypass(reason);
                 layer.shared.count(CacheStatus::Bypass);
             }
-            call_guard.answered(&result);
+            call_guard.record_result(&result);
             result.map(|response| R::pass(response, is_on.then_some(reason)))
         })))
     }

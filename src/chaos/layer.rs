@@ -6,9 +6,9 @@ use std::time::Duration;
 use tower::Layer;
 
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Figures, Steer, Tables, Validate, handle};
+use crate::layer::{FileOverrides, LayerControl, LayerStats, Validate, handle};
 use crate::sync::{Lock, Settings, ShardedArc, Toggle};
-use crate::telemetry::{Calls, Counter, Metered, Scope, event, warning};
+use crate::telemetry::{Calls, Counter, Labels, Metered, event, warning};
 use crate::time::{self, Age, Instant};
 use crate::value::{Name, Ratio};
 
@@ -35,7 +35,7 @@ pub(super) struct Shared {
     may_be_running: Toggle,
     injected: Lock<u64>,
     has_response: bool,
-    tables: Tables<ChaosConfig>,
+    tables: FileOverrides<ChaosConfig>,
     calls: Calls,
     faults: [(Fault, Counter); 5],
 }
@@ -77,7 +77,7 @@ impl Shared {
             self.may_be_running.turn(false);
             drop(injected);
             event(
-                self.calls.scope(),
+                self.calls.labels(),
                 "the injected faults have ended",
                 format_args!("their time is over, so calls pass unchanged"),
             );
@@ -125,7 +125,7 @@ impl<M> ChaosLayer<M> {
         has_response: bool,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
-        let scope = Scope::new("chaos", name);
+        let scope = Labels::new("chaos", name);
         let counter = |fault: Fault| {
             let (text, labels) = ("Injected faults, by kind.", [("fault", fault.label())]);
             let counter = scope.counter_by("mainstay_chaos_faults_total", text, &labels);
@@ -136,7 +136,7 @@ impl<M> ChaosLayer<M> {
             may_be_running: Toggle::new(false),
             injected: Lock::new(0),
             has_response,
-            tables: Tables::new(|it| if it.enabled { Ratio::ONE } else { Ratio::ZERO }),
+            tables: FileOverrides::new(|it| if it.enabled { Ratio::ONE } else { Ratio::ZERO }),
             faults: Fault::ALL.map(counter),
             calls: Calls::new(scope, &[Kind::Injected]),
         });
@@ -197,13 +197,13 @@ handle! {
     pub fn reconfigure(ChaosConfig);
 }
 
-impl Steer for ChaosHandle {
+impl LayerControl for ChaosHandle {
     type Config = ChaosConfig;
 
     const VALIDATE: Validate<ChaosConfig> = ChaosConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -230,7 +230,7 @@ impl Steer for ChaosHandle {
         let experiment = Experiment::new(config, since);
         if experiment.is_running(time::now()) {
             warning(
-                self.scope(),
+                self.labels(),
                 "faults are injected",
                 format_args!("{}", experiment.describe()),
             );
@@ -238,7 +238,7 @@ impl Steer for ChaosHandle {
         self.shared.set(experiment);
     }
 
-    fn tables(&self) -> Option<&Tables<ChaosConfig>> {
+    fn file_overrides(&self) -> Option<&FileOverrides<ChaosConfig>> {
         Some(&self.shared.tables)
     }
 
@@ -251,7 +251,7 @@ impl Steer for ChaosHandle {
         self.shared.set(own);
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         true
     }
 
@@ -259,7 +259,7 @@ impl Steer for ChaosHandle {
         self.shared.experiment.get().is_running(time::now())
     }
 
-    fn figures(&self, now: Instant) -> Option<Figures> {
+    fn stats(&self, now: Instant) -> Option<LayerStats> {
         let (experiment, injected) = (self.shared.experiment.get(), *self.shared.injected.lock());
         let is_running = experiment.is_running(now);
         let left = experiment.ends.filter(|_| is_running);
@@ -270,7 +270,7 @@ impl Steer for ChaosHandle {
             None if experiment.config.enabled => "ended".to_owned(),
             None => "off".to_owned(),
         };
-        let stats = Figures::new("chaos", text)
+        let stats = LayerStats::new("chaos", text)
             .note(injected > 0, format!("; injected {injected}"))
             .value("running", is_running)
             .value("injected", injected);

@@ -11,7 +11,7 @@ use tower::Service;
 use crate::context::injected;
 use crate::error::{Executed, Kind, StackError};
 use crate::sync::ShardedRef;
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 use crate::time::{self, Instant, Timer};
 use crate::value::Ratio;
 
@@ -89,7 +89,7 @@ where
 
     fn call(&mut self, request: Req) -> Self::Future {
         let layer = &self.layer;
-        let call_guard = Tally::by(layer.shared.hold());
+        let call_guard = CallGuard::start(layer.shared.hold());
         let chosen = layer.shared.choose_fault(|| layer.only.selects(&request));
         let injection = chosen.map(|(fault, delay)| {
             let response = (fault == Fault::Respond).then(|| layer.response.make());
@@ -127,7 +127,7 @@ pub struct ResponseFuture<F: Future> {
     inner: Option<F>,
     /// Boxed: most calls have no fault, and it would enlarge every future.
     injection: Option<Pin<Box<Injection<F::Output>>>>,
-    call_guard: Tally<Shared, ShardedRef<Shared>>,
+    call_guard: CallGuard<Shared, ShardedRef<Shared>>,
 }
 
 #[pin_project]
@@ -177,7 +177,7 @@ where
         if let Some(inner) = this.inner.as_mut().as_pin_mut() {
             let result = ready!(inner.poll(cx));
             let Some(injection) = this.injection else {
-                this.call_guard.answered(&result);
+                this.call_guard.record_result(&result);
                 return Poll::Ready(result);
             };
             *injection.as_mut().project().result = Some(result);
@@ -197,7 +197,7 @@ where
                 if fault == Fault::Respond {
                     injected::report();
                 }
-                this.call_guard.answered(&result);
+                this.call_guard.record_result(&result);
                 return Poll::Ready(result);
             }
             (None, _) => this.call_guard.reject(Kind::Injected, Executed::No),

@@ -12,12 +12,12 @@ use crate::sync::Toggle;
 static IS_NEEDED: Toggle = Toggle::new(false);
 
 thread_local! {
-    static TRIED: Cell<Option<Tried>> = const { Cell::new(None) };
+    static TRIED: Cell<Option<TriedEndpoints>> = const { Cell::new(None) };
 }
 
 /// The endpoints of one call, by their ids. Zero is no endpoint.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Tried {
+pub(crate) struct TriedEndpoints {
     /// The last four endpoints that the call has left.
     avoided: [u32; 4],
     /// The endpoint of the attempt that began or ended last.
@@ -30,7 +30,7 @@ pub(crate) struct Tried {
     moved_by: u16,
 }
 
-impl Tried {
+impl TriedEndpoints {
     /// Returns the start of a new balancer's ids. It is random, so that two balancers have
     /// different ids.
     pub(crate) fn first_id() -> u32 {
@@ -53,8 +53,8 @@ impl Tried {
 
     /// Makes this value current. It gets the changes when the guard is dropped.
     #[inline]
-    pub(crate) fn lend(&mut self) -> Option<Lent<'_>> {
-        IS_NEEDED.is_on().then(|| Lent {
+    pub(crate) fn enter(&mut self) -> Option<TriedGuard<'_>> {
+        IS_NEEDED.is_on().then(|| TriedGuard {
             before: TRIED.replace(Some(*self)),
             owner: self,
             _thread: PhantomData,
@@ -90,7 +90,7 @@ impl Tried {
     /// Returns a failure instead of `outcome` if a balancer moves the call. The `status` must be
     /// the one that the balancer saw: otherwise the attempt has done more than that one call.
     #[inline]
-    pub(crate) fn overrule(
+    pub(crate) fn apply_failover(
         &mut self,
         outcome: Outcome,
         status: impl FnOnce() -> Option<u16>,
@@ -105,7 +105,7 @@ impl Tried {
     }
 
     /// Makes further attempts avoid the latest endpoint.
-    pub(crate) fn leave(&mut self) {
+    pub(crate) fn avoid_latest(&mut self) {
         if self.latest != 0 && !self.contains(self.latest) {
             self.avoided.rotate_right(1);
             self.avoided[0] = self.latest;
@@ -118,14 +118,14 @@ impl Tried {
     }
 }
 
-/// Returns the current [`Tried`] to its owner when dropped, also after a panic.
-pub(crate) struct Lent<'a> {
-    owner: &'a mut Tried,
-    before: Option<Tried>,
+/// Returns the current [`TriedEndpoints`] to its owner when dropped, also after a panic.
+pub(crate) struct TriedGuard<'a> {
+    owner: &'a mut TriedEndpoints,
+    before: Option<TriedEndpoints>,
     _thread: PhantomData<*const ()>,
 }
 
-impl Drop for Lent<'_> {
+impl Drop for TriedGuard<'_> {
     #[inline]
     fn drop(&mut self) {
         if let Some(tried) = TRIED.replace(self.before) {

@@ -8,7 +8,7 @@ use tower::{Layer, Service};
 
 use crate::context::{Deadline, Scope, enter_deadline};
 use crate::error::ConfigError;
-use crate::layer::{Figures, Steer, TotalTime, Validate, handle};
+use crate::layer::{LayerControl, LayerStats, TotalTime, Validate, handle};
 use crate::settings::Defaulted;
 use crate::sync::{Lock, Settings, Toggle};
 use crate::telemetry;
@@ -109,7 +109,7 @@ pub struct DeadlineLayer {
 
 #[derive(Debug)]
 struct Shared {
-    scope: telemetry::Scope,
+    scope: telemetry::Labels,
     settings: Settings<DeadlineConfig>,
     /// Off without a limit, so that most clients never read `settings`.
     has_limit: Toggle,
@@ -140,7 +140,7 @@ impl DeadlineLayer {
     pub(crate) fn named(name: Name, config: DeadlineConfig) -> Result<Self, ConfigError> {
         config.validate()?;
         let shared = Arc::new(Shared {
-            scope: telemetry::Scope::new("deadline", name),
+            scope: telemetry::Labels::new("deadline", name),
             has_limit: Toggle::new(config.limit() != Duration::MAX),
             settings: Settings::new(config),
             changing: Lock::new(()),
@@ -181,12 +181,12 @@ impl DeadlineHandle {
     }
 }
 
-impl Steer for DeadlineHandle {
+impl LayerControl for DeadlineHandle {
     type Config = DeadlineConfig;
 
     const VALIDATE: Validate<DeadlineConfig> = DeadlineConfig::validate;
 
-    fn scope(&self) -> &telemetry::Scope {
+    fn labels(&self) -> &telemetry::Labels {
         &self.shared.scope
     }
 
@@ -204,7 +204,7 @@ impl Steer for DeadlineHandle {
         self.shared.settings.set(config);
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         true
     }
 
@@ -212,7 +212,7 @@ impl Steer for DeadlineHandle {
         false
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         None
     }
 

@@ -9,7 +9,7 @@ use pin_project::pin_project;
 use crate::classify::Outcome;
 use crate::context::{Deadline, Entered, Priority, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 use crate::time::{self, Instant, Timer};
 
 use super::message::Counters;
@@ -45,7 +45,7 @@ struct Call<F> {
     priority: Option<Priority>,
     #[pin]
     timer: Timer,
-    guard: Tally<Counters>,
+    guard: CallGuard<Counters>,
 }
 
 /// The deadline of a call.
@@ -70,7 +70,7 @@ impl CallDeadline {
     }
 
     /// Returns the rejection of a call that passed its deadline at `now`.
-    fn expire(self, now: Instant, guard: &mut Tally<Counters>) -> Rejection {
+    fn expire(self, now: Instant, guard: &mut CallGuard<Counters>) -> Rejection {
         let Self::Until {
             started,
             deadline,
@@ -90,7 +90,7 @@ impl<F, C> ResponseFuture<F, C> {
         inner: F,
         deadline: CallDeadline,
         priority: Option<Priority>,
-        guard: Tally<Counters>,
+        guard: CallGuard<Counters>,
         cover: C,
     ) -> Self {
         let call = Call {
@@ -107,7 +107,7 @@ impl<F, C> ResponseFuture<F, C> {
     }
 
     /// Rejects the call without calling the inner service.
-    pub(super) fn rejected(mut guard: Tally<Counters>, cover: C) -> Self {
+    pub(super) fn rejected(mut guard: CallGuard<Counters>, cover: C) -> Self {
         let rejection = guard.reject(Kind::DeadlineExceeded, Executed::No);
         Self {
             state: State::Rejected(Some(rejection)),
@@ -170,7 +170,8 @@ where
             this.inner.poll(cx)
         };
         if let Poll::Ready(result) = polled {
-            this.guard.judged(&result, |response| cover.judge(response));
+            this.guard
+                .record_classified(&result, |response| cover.judge(response));
             return Poll::Ready(Ok(result));
         }
         if !this.timer.is_armed() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::context::{Carrier, Deadline, Priority};
 use crate::error::Kind;
-use crate::telemetry::{Calls, Counter, Metered, Scope};
+use crate::telemetry::{Calls, Counter, Labels, Metered};
 
 use super::Format;
 
@@ -81,7 +81,7 @@ impl Metered for Counters {
 
 impl Counters {
     /// `kinds` are the rejections that the layer can return.
-    pub(super) fn new(scope: Scope, kinds: &[Kind]) -> Arc<Self> {
+    pub(super) fn new(scope: Labels, kinds: &[Kind]) -> Arc<Self> {
         Arc::new(Self {
             malformed: scope.counter(
                 "mainstay_deadline_malformed_total",

@@ -240,7 +240,7 @@ mod client;
 mod future;
 mod message;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod server;
 mod share;
 mod wire;

@@ -7,10 +7,10 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Degraded;
 use crate::error::{Kind, Rejection};
-use crate::layer::{Figures, Steer, Validate, handle};
+use crate::layer::{LayerControl, LayerStats, Validate, handle};
 use crate::sync::{Lock, ShardedArc, Toggle};
 use crate::telemetry::{
-    Calls, Cause, Counter, Metered, Scope, decided, fell_back, without_secrets,
+    Calls, Cause, Counter, Labels, Metered, decided, fell_back, without_secrets,
 };
 use crate::time::{self, Age, Instant};
 use crate::value::Name;
@@ -53,7 +53,7 @@ impl Metered for Shared {
 
 impl Shared {
     fn new(name: Name) -> Self {
-        let scope = Scope::new("fallback", name);
+        let scope = Labels::new("fallback", name);
         let responded = |cause| {
             let text = "Calls that got the response of a fallback, by cause.";
             let counter = scope.counter_by("mainstay_fallbacks_total", text, &[("cause", cause)]);
@@ -82,7 +82,7 @@ impl Shared {
             None if was_error => "error",
             None => "response",
         };
-        fell_back(self.calls.scope(), label, || describe(cause));
+        fell_back(self.calls.labels(), label, || describe(cause));
         count(&self.responded, label);
         let now = time::now();
         let mut totals = self.totals.lock();
@@ -91,7 +91,7 @@ impl Shared {
     }
 
     pub(super) fn count_miss(&self, why: &'static str) {
-        decided(self.calls.scope(), "did not fall back", why);
+        decided(self.calls.labels(), "did not fall back", why);
         count(&self.missed, why);
         let mut totals = self.totals.lock();
         totals.missed = totals.missed.saturating_add(1);
@@ -180,13 +180,13 @@ handle! {
     pub fn reconfigure(FallbackConfig);
 }
 
-impl Steer for FallbackHandle {
+impl LayerControl for FallbackHandle {
     type Config = FallbackConfig;
 
     const VALIDATE: Validate<FallbackConfig> = |_| Ok(());
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -201,7 +201,7 @@ impl Steer for FallbackHandle {
         self.shared.enabled.turn(config.enabled);
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         true
     }
 
@@ -210,7 +210,7 @@ impl Steer for FallbackHandle {
         false
     }
 
-    fn figures(&self, now: Instant) -> Option<Figures> {
+    fn stats(&self, now: Instant) -> Option<LayerStats> {
         let totals = *self.shared.totals.lock();
         let age = totals.last_response.map(|then| Age::since(then, now));
         let text = match age {
@@ -219,7 +219,7 @@ impl Steer for FallbackHandle {
             None => "not used so far".to_owned(),
         };
         let missed = format!("; not answered {}", totals.missed);
-        let stats = Figures::new("fallback", text)
+        let stats = LayerStats::new("fallback", text)
             .note(totals.missed > 0, missed)
             .value("answered", totals.responded)
             .value("missed", totals.missed);

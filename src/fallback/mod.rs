@@ -88,7 +88,7 @@ mod config;
 mod layer;
 mod policy;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod service;
 #[cfg(feature = "stack")]
 mod stack;
@@ -99,7 +99,7 @@ pub use config::FallbackConfig;
 pub use layer::{FallbackHandle, FallbackLayer};
 pub use policy::Safe;
 #[cfg(feature = "http")]
-pub use presets::Http;
+pub use protocols::Http;
 #[cfg(feature = "grpc")]
-pub use presets::grpc_response;
+pub use protocols::grpc_response;
 pub use service::{Fallback, ResponseFuture};

@@ -13,7 +13,7 @@ use crate::context::{Deadline, Degraded, resends};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::layer::{Admission, Counted};
 use crate::sync::ShardedRef;
-use crate::telemetry::{Metered as _, Tally};
+use crate::telemetry::{CallGuard, Metered as _};
 
 use super::layer::Shared;
 use super::policy::outage;
@@ -61,7 +61,7 @@ where
             is_safe: layer.safe.is_safe(&request),
             was_resent: false,
         });
-        let call_guard = Counted(Tally::by(layer.shared.hold()));
+        let call_guard = Counted(CallGuard::start(layer.shared.hold()));
         ResponseFuture {
             first: Admission::now(&mut self.inner, request, deadline, call_guard),
             plan,
@@ -128,7 +128,7 @@ impl<Q, A, K> Plan<Q, A, K> {
         let code = outcome.failure().and_then(Failure::code);
         let error = result.as_ref().err().filter(|_| rejection.is_none());
         Some(Degraded {
-            layer: shared.calls().scope().name(),
+            layer: shared.calls().labels().name(),
             rejection: rejection.cloned(),
             code: code.map(NonZeroU16::get),
             error: error.map(|error| format!("{error:?}").into()),
@@ -146,7 +146,7 @@ fn second_service_failed(first: Degraded, shared: &Shared) -> Rejection {
         (_, Some(error), _) => (*error).into(),
         (.., code) => format!("the first service responded with {}", code.unwrap_or(0)).into(),
     };
-    let name = shared.calls().scope().name();
+    let name = shared.calls().labels().name();
     Rejection::new(Kind::SecondServiceFailed, Executed::Unknown, name).with_source(source.into())
 }
 

@@ -12,7 +12,7 @@ use crate::classify::Outcome;
 use crate::context::Deadline;
 use crate::deadline::Cover;
 use crate::http::{BodyError, BodyLimits, BodyMetrics, LimitedBody};
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 use crate::value::Name;
 
 use super::ByCode;
@@ -48,7 +48,7 @@ impl<B: Body> Cover<http::Response<B>> for CoverStream {
     fn cover(&self, response: http::Response<B>, deadline: Deadline) -> Self::Response {
         let limits = BodyLimits::until(deadline);
         let response = crate::http::limit_permits(response, &limits);
-        let call_guard = Tally::new(&self.metrics);
+        let call_guard = CallGuard::new(&self.metrics);
         response.map(|body| CoveredStream {
             limited: LimitedBody::counted(body, limits, call_guard),
         })

@@ -8,7 +8,7 @@ use pin_project::pin_project;
 use tower::Service;
 
 use crate::classify::{Classify, Outcome};
-use crate::context::{Tried, enter_deadline, supersede};
+use crate::context::{TriedEndpoints, enter_deadline, supersede};
 use crate::error::{Kind, Rejection, StackError, boxed_rejection};
 use crate::replay::Replay;
 use crate::telemetry::End;
@@ -37,7 +37,7 @@ pub struct ResponseFuture<S: Service<Req>, Req, K, R> {
     /// The start of the first attempt, until its duration is recorded.
     began: Option<Instant>,
     /// The endpoints that this call has tried. Used only if no outer retry layer tracks them.
-    tried: Tried,
+    tried: TriedEndpoints,
     classify: K,
     replay: R,
     /// Last, so that the attempts are dropped before the call is counted.
@@ -66,7 +66,7 @@ impl<S: Service<Req>, Req, K, R> ResponseFuture<S, Req, K, R> {
             hedge: None,
             failed: None,
             began,
-            tried: Tried::default(),
+            tried: TriedEndpoints::default(),
             classify,
             replay,
             guard,
@@ -84,11 +84,11 @@ where
     type Output = Result<S::Response, S::Error>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        if Tried::current().is_some() {
+        if TriedEndpoints::current().is_some() {
             return self.poll_call(cx);
         }
         let mut tried = self.tried;
-        let entered = tried.lend();
+        let entered = tried.enter();
         let polled = self.as_mut().poll_call(cx);
         drop(entered);
         *self.project().tried = tried;
@@ -119,7 +119,7 @@ where
             let is_final = is_final(ended.outcome);
             if this.first.is_some() || this.hedge.is_some() {
                 if !is_final {
-                    Tried::change(Tried::leave);
+                    TriedEndpoints::change(TriedEndpoints::avoid_latest);
                     *this.failed = Some(Box::new(ended));
                     continue;
                 }
@@ -201,7 +201,7 @@ where
             this.guard.log_hedge(now.saturating_duration_since(began));
             // Restores the caller's deadline, because this future may be polled outside its scope.
             let _deadline = enter_deadline(plan.deadline);
-            Tried::change(Tried::leave);
+            TriedEndpoints::change(TriedEndpoints::avoid_latest);
             let send = |mut service: Box<S>| Box::pin(service.call(plan.copy));
             *this.hedge = plan.service.map(send);
         }

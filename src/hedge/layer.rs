@@ -9,10 +9,10 @@ use crate::budget::{Budget, Unlimited};
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::layer::{Figures, Steer, Validate, handle};
+use crate::layer::{LayerControl, LayerStats, Validate, handle};
 use crate::replay::ByClone;
 use crate::sync::{Lock, ServiceArc, Toggle};
-use crate::telemetry::{Calls, Counter, Metered, Scope};
+use crate::telemetry::{Calls, Counter, Labels, Metered};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
@@ -66,7 +66,7 @@ impl HedgeLayer {
     pub fn new(name: impl Into<Name>, config: impl Into<HedgeConfig>) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        let scope = Scope::new("hedge", name.into());
+        let scope = Labels::new("hedge", name.into());
         let hedges = |outcome| {
             scope.counter_by(
                 "mainstay_hedges_total",
@@ -185,13 +185,13 @@ impl HedgeHandle {
     }
 }
 
-impl Steer for HedgeHandle {
+impl LayerControl for HedgeHandle {
     type Config = HedgeConfig;
 
     const VALIDATE: Validate<HedgeConfig> = HedgeConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -208,7 +208,7 @@ impl Steer for HedgeHandle {
         policy.reconfigure(config);
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         // A new layer sends no hedges until it has measured enough calls, which is safe.
         true
     }
@@ -217,10 +217,10 @@ impl Steer for HedgeHandle {
         false
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         let seconds = self.snapshot().delay.map(|delay| delay.as_secs_f64());
         let text = seconds.map(|seconds| format!("after {:.0} ms", 1000.0 * seconds));
-        let stats = Figures::new("hedge", text.as_deref().unwrap_or("not active"));
+        let stats = LayerStats::new("hedge", text.as_deref().unwrap_or("not active"));
         Some(stats.value("delay_seconds", seconds))
     }
 }

@@ -100,7 +100,7 @@ mod future;
 mod layer;
 mod policy;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod service;
 #[cfg(feature = "stack")]
 mod stack;

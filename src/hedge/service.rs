@@ -12,7 +12,7 @@ use crate::context::{Ambient, CallContext, Deadline};
 use crate::error::StackError;
 use crate::replay::{ByClone, Replay};
 use crate::sync::{ServiceArc, ServiceRef};
-use crate::telemetry::{End, Metered as _, Tally, further_attempt};
+use crate::telemetry::{CallGuard, End, Metered as _, further_attempt};
 use crate::time::{self, Instant};
 
 use super::ResponseFuture;
@@ -103,7 +103,7 @@ impl<S, Req> Plan<S, Req> {
 
 /// Reports a call to the counters and the budget, once, however the call ends.
 pub(super) struct HedgeGuard<S> {
-    call_guard: Tally<PerService<S>, ServiceRef<PerService<S>>>,
+    call_guard: CallGuard<PerService<S>, ServiceRef<PerService<S>>>,
     /// False if an outer retry layer reports the call to the budget.
     has_entered: bool,
     first: Outcome,
@@ -117,7 +117,7 @@ impl<S> HedgeGuard<S> {
             shared.budget.enter();
         }
         Self {
-            call_guard: Tally::by(shared.hold()),
+            call_guard: CallGuard::start(shared.hold()),
             has_entered: enters,
             first: Outcome::Ignored,
             receipt: None,
@@ -165,7 +165,7 @@ impl<S> HedgeGuard<S> {
     /// 2.
     pub(super) fn log_hedge(&self, wait: Duration) {
         let cause = &"the first attempt is slow";
-        further_attempt(self.call_guard.calls().scope(), "hedging", 2, cause, wait);
+        further_attempt(self.call_guard.calls().labels(), "hedging", 2, cause, wait);
     }
 
     pub(super) const fn record_first_outcome(&mut self, outcome: Outcome) {

@@ -9,7 +9,7 @@ use pin_project::pin_project;
 use tower::Service;
 
 use crate::error::StackError;
-use crate::telemetry::{End, Tally};
+use crate::telemetry::{CallGuard, End};
 
 use super::Capture;
 use super::rejection::CallError;
@@ -33,7 +33,7 @@ pub struct ResponseFuture<S: Service<I>, I, C, T, O> {
     // Dropped before the call is counted as cancelled.
     #[pin]
     state: State<S, I, C, O>,
-    call_guard: Tally<Shared<T>>,
+    call_guard: CallGuard<Shared<T>>,
 }
 
 #[pin_project(project = StateProjection)]
@@ -51,7 +51,7 @@ pub(super) enum State<S: Service<I>, I, C, O> {
 pub(super) type BoxedCall<O, E> = Pin<Box<dyn Future<Output = Result<O, CallError<E>>> + Send>>;
 
 impl<S: Service<I>, I, C, T, O> ResponseFuture<S, I, C, T, O> {
-    pub(super) const fn new(state: State<S, I, C, O>, call_guard: Tally<Shared<T>>) -> Self {
+    pub(super) const fn new(state: State<S, I, C, O>, call_guard: CallGuard<Shared<T>>) -> Self {
         Self { state, call_guard }
     }
 }

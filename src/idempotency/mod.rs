@@ -358,7 +358,7 @@ mod policy;
 mod policy_tests;
 mod prepare;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 #[cfg(feature = "idempotency-serde")]
 mod record_value;
 mod rejection;

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::StackError;
-use crate::telemetry::{Scope, warning};
+use crate::telemetry::{Labels, warning};
 
 use super::{Capture, Disposition, OnError, Stored, Tombstone, Unreadable};
 
@@ -145,7 +145,7 @@ impl RecordValue {
         };
         // The error of serde is left out, because it may quote the response.
         warning(
-            &Scope::new("idempotency", type_name::<T>().into()),
+            &Labels::new("idempotency", type_name::<T>().into()),
             "a response was not stored, so its duplicates are rejected",
             format_args!("{cause}"),
         );
@@ -159,7 +159,7 @@ impl RecordValue {
     pub fn read<T: DeserializeOwned>(&self, record: &[u8]) -> Result<T, Unreadable> {
         decode(record).ok_or_else(|| {
             warning(
-                &Scope::new("idempotency", type_name::<T>().into()),
+                &Labels::new("idempotency", type_name::<T>().into()),
                 "a stored response does not decode, so its duplicate is rejected",
                 format_args!("the type has changed, or cannot read its own record"),
             );

@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use crate::error::{Executed, Kind, Rejection, StackError};
-use crate::telemetry::{End, Metered, Tally};
+use crate::telemetry::{CallGuard, End, Metered};
 
 use super::Unfit;
 use super::shared::Cause;
@@ -90,7 +90,10 @@ impl<E> From<RejectReason> for CallError<E> {
 
 impl<E: StackError> CallError<E> {
     /// Counts the error and converts it to the error type of the service.
-    pub(super) fn count<T: Metered, R: Deref<Target = T>>(self, call_guard: &mut Tally<T, R>) -> E {
+    pub(super) fn count<T: Metered, R: Deref<Target = T>>(
+        self,
+        call_guard: &mut CallGuard<T, R>,
+    ) -> E {
         match self {
             Self::Inner(error) => {
                 call_guard.end(End::Error);
@@ -102,7 +105,10 @@ impl<E: StackError> CallError<E> {
 }
 
 impl RejectReason {
-    fn count<T: Metered, R: Deref<Target = T>>(self, call_guard: &mut Tally<T, R>) -> Rejection {
+    fn count<T: Metered, R: Deref<Target = T>>(
+        self,
+        call_guard: &mut CallGuard<T, R>,
+    ) -> Rejection {
         let mut rejection = call_guard.reject(self.kind, self.executed);
         if let Some(wait) = self.retry_after {
             rejection = rejection.with_retry_after(wait);

@@ -9,7 +9,7 @@ use tower::BoxError;
 
 use crate::error::Kind;
 use crate::sync::{Lock, Settings};
-use crate::telemetry::{Calls, Causes, Counter, Gauge, Metered, OutageLog, Scope};
+use crate::telemetry::{Calls, Causes, Counter, Gauge, Labels, Metered, OutageLog};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
@@ -74,7 +74,7 @@ pub(super) struct Metrics {
 }
 
 impl Metrics {
-    fn new(scope: &Scope) -> Self {
+    fn new(scope: &Labels) -> Self {
         let executions = |disposition| {
             scope.counter_by(
                 "mainstay_idempotency_executions_total",
@@ -162,7 +162,7 @@ const KINDS: [Kind; 16] = [
 impl<T> Shared<T> {
     pub(super) fn new(name: Name, config: IdempotencyConfig, store: T) -> Self {
         let namespace = Namespace::new(&name);
-        let scope = Scope::new("idempotency", name);
+        let scope = Labels::new("idempotency", name);
         Self {
             store,
             namespace,
@@ -185,7 +185,7 @@ impl<T> Shared<T> {
 
     /// Records whether a store operation succeeded, and logs the start and the end of an outage.
     pub(super) fn record_store_response<R>(&self, response: &Result<R, Cause>) {
-        let scope = self.calls.scope();
+        let scope = self.calls.labels();
         match response {
             Ok(_) => self.outages.succeeded(scope),
             Err(cause) => {
@@ -238,7 +238,7 @@ impl<T> Metered for Shared<T> {
 impl<T> fmt::Debug for Shared<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shared")
-            .field("scope", self.calls.scope())
+            .field("scope", self.calls.labels())
             .field("config", &self.config())
             .finish_non_exhaustive()
     }

@@ -12,20 +12,20 @@ use crate::classify::Outcome;
 use crate::context::{Caller, Deadline, Entered, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::sync::{Lock, ShardedRef};
-use crate::telemetry::{End, Metered, Tally};
+use crate::telemetry::{CallGuard, End, Metered};
 use crate::time::{self, Instant, Timer};
 
-use super::Cutoff;
+use super::DeadlineTimer;
 use super::ready::{NotReady, ready_now};
 
 /// The permit or the payment of an admitted call. It is released on drop.
-pub(crate) trait Claim {
+pub(crate) trait AdmissionGuard {
     /// The name of the layer, for the panic of a timer outside a runtime.
     const LAYER: &'static str;
 
     type Shared: Metered;
 
-    fn tally(&mut self) -> &mut Tally<Self::Shared, ShardedRef<Self::Shared>>;
+    fn call_guard(&mut self) -> &mut CallGuard<Self::Shared, ShardedRef<Self::Shared>>;
 
     /// Sets whether the request may have reached the inner service.
     fn set_sent(&mut self, _is_sent: bool) {}
@@ -34,7 +34,7 @@ pub(crate) trait Claim {
     fn resume(&self) {}
 
     /// Returns the cutoff, if this layer may have to end a running call.
-    fn cutoff(&mut self) -> Option<&mut Cutoff> {
+    fn deadline_timer(&mut self) -> Option<&mut DeadlineTimer> {
         None
     }
 
@@ -45,14 +45,14 @@ pub(crate) trait Claim {
 }
 
 /// The claim of a layer that only counts its calls.
-pub(crate) struct Counted<T: Metered>(pub(crate) Tally<T, ShardedRef<T>>);
+pub(crate) struct Counted<T: Metered>(pub(crate) CallGuard<T, ShardedRef<T>>);
 
-impl<T: Metered> Claim for Counted<T> {
+impl<T: Metered> AdmissionGuard for Counted<T> {
     const LAYER: &'static str = "deadline";
 
     type Shared = T;
 
-    fn tally(&mut self) -> &mut Tally<T, ShardedRef<T>> {
+    fn call_guard(&mut self) -> &mut CallGuard<T, ShardedRef<T>> {
         &mut self.0
     }
 }
@@ -75,20 +75,20 @@ pub(crate) struct WaitingCall<S, Req, C> {
     started: Instant,
     deadline: Deadline,
     caller: Option<Caller>,
-    awaits: Awaits<C>,
+    awaits: WaitingFor<C>,
 }
 
 type Turn<C> = Pin<Box<dyn Future<Output = Result<C, Rejection>> + Send>>;
 
 /// The next thing that a waiting call needs.
-enum Awaits<C> {
+enum WaitingFor<C> {
     /// The lock keeps the response future `Sync`.
-    Turn(Lock<Turn<C>>),
+    Permit(Lock<Turn<C>>),
     /// The timer exists only if the inner service is pending and the call has a deadline.
     Service(C, Option<Pin<Box<Timer>>>),
 }
 
-impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
+impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> Admission<S, Req, C> {
     /// Calls `inner` if it is ready now. Otherwise the call waits for it until the deadline.
     #[inline]
     pub(crate) fn now(inner: &mut S, request: Req, deadline: Deadline, mut claim: C) -> Self
@@ -103,7 +103,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
             Ok(()) => Self::Running(inner.call(request), Some(claim)),
             Err(NotReady::Failed(error)) => {
                 claim.set_sent(false);
-                claim.tally().end(End::Error);
+                claim.call_guard().end(End::Error);
                 Self::Ended(Some(error))
             }
             Err(NotReady::Pending(inner)) => {
@@ -114,7 +114,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
                 } else {
                     Deadline::NEVER
                 };
-                let awaits = Awaits::Service(claim, None);
+                let awaits = WaitingFor::Service(claim, None);
                 Self::waiting(inner, request, time::now(), deadline, awaits)
             }
         }
@@ -129,7 +129,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
         deadline: Deadline,
         turn: impl Future<Output = Result<C, Rejection>> + Send + 'static,
     ) -> Self {
-        let awaits = Awaits::Turn(Lock::new(Box::pin(turn)));
+        let awaits = WaitingFor::Permit(Lock::new(Box::pin(turn)));
         Self::waiting(inner, request, started, deadline, awaits)
     }
 
@@ -144,7 +144,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
         request: Req,
         started: Instant,
         deadline: Deadline,
-        awaits: Awaits<C>,
+        awaits: WaitingFor<C>,
     ) -> Self {
         let call = WaitingCall::boxed(inner, request, started, deadline, awaits);
         Self::Waiting(Some(call))
@@ -179,13 +179,13 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
                     slot.iter().for_each(C::resume);
                     let result = match inner.poll(cx) {
                         Poll::Ready(result) => result,
-                        Poll::Pending => match slot.as_mut().and_then(C::cutoff) {
+                        Poll::Pending => match slot.as_mut().and_then(C::deadline_timer) {
                             Some(cutoff) => Err(ready!(cutoff.poll(cx))),
                             None => return Poll::Pending,
                         },
                     };
                     let mut claim = slot.take().expect(AFTER_READY);
-                    claim.tally().judged(&result, judge);
+                    claim.call_guard().record_classified(&result, judge);
                     self.set(Self::Ended(None));
                     return Poll::Ready(finish(result, claim));
                 }
@@ -197,7 +197,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
     }
 }
 
-impl<S: Service<Req, Error: StackError>, Req, C: Claim> WaitingCall<S, Req, C> {
+impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> WaitingCall<S, Req, C> {
     /// Returns only the box. If a cold function returned the whole response future, the compiler
     /// would also copy the future of a healthy call once more.
     #[cold]
@@ -207,7 +207,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> WaitingCall<S, Req, C> {
         request: Req,
         started: Instant,
         deadline: Deadline,
-        awaits: Awaits<C>,
+        awaits: WaitingFor<C>,
     ) -> Box<Self> {
         Box::new(Self {
             inner,
@@ -223,11 +223,11 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> WaitingCall<S, Req, C> {
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         let (tally, timer) = loop {
             match &mut self.awaits {
-                Awaits::Turn(turn) => {
+                WaitingFor::Permit(turn) => {
                     let claim = ready!(turn.lock().as_mut().poll(cx))?;
-                    self.awaits = Awaits::Service(claim, None);
+                    self.awaits = WaitingFor::Service(claim, None);
                 }
-                Awaits::Service(claim, timer) => break (claim.tally(), timer),
+                WaitingFor::Service(claim, timer) => break (claim.call_guard(), timer),
             }
         };
         match (self.inner.poll_ready(cx), self.deadline.instant()) {
@@ -249,7 +249,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> WaitingCall<S, Req, C> {
 
     /// Calls the instance that was made ready.
     fn send(self) -> Admission<S, Req, C> {
-        let Awaits::Service(mut claim, _) = self.awaits else {
+        let WaitingFor::Service(mut claim, _) = self.awaits else {
             unreachable!("a call is ready only after its turn")
         };
         // Declared after the claim, so that a panic drops it first.

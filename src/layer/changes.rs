@@ -5,7 +5,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use crate::telemetry::{Scope, event};
+use crate::telemetry::{Labels, event};
 
 /// The indentation of a struct's own fields in the text of `{:#?}`.
 const INDENT: &str = "    ";
@@ -17,7 +17,7 @@ struct Setting {
 }
 
 /// Logs the settings that differ between two configs of a layer.
-pub(crate) fn log_change<C: Debug>(scope: &Scope, old: &C, new: &C) {
+pub(crate) fn log_change<C: Debug>(scope: &Labels, old: &C, new: &C) {
     let changes = describe(old, new);
     event(
         scope,

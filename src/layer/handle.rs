@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::error::ConfigError;
 use crate::sync::Settings;
-use crate::telemetry::{Calls, Scope};
+use crate::telemetry::{Calls, Labels};
 use crate::time::Instant;
 
-use super::{Figures, Tables, Trial, log_change};
+use super::{DryRun, FileOverrides, LayerStats, log_change};
 
 /// Checks the ranges of settings.
 pub(crate) type Validate<C> = fn(&C) -> Result<(), ConfigError>;
@@ -16,14 +16,14 @@ pub(crate) type Validate<C> = fn(&C) -> Result<(), ConfigError>;
 /// Reads and changes a running layer. The handle of each layer implements it.
 ///
 /// A method that a layer must think about has no default, so that the compiler finds an omission.
-pub(crate) trait Steer {
+pub(crate) trait LayerControl {
     type Config: Clone + Debug + PartialEq;
 
     /// Checks the ranges that are the same for all layers of this kind.
     const VALIDATE: Validate<Self::Config>;
 
     /// Returns the labels of the layer's events.
-    fn scope(&self) -> &Scope;
+    fn labels(&self) -> &Labels;
 
     /// Returns the layer's counters, or `None` if it does not count calls.
     fn calls(&self) -> Option<&Calls>;
@@ -36,16 +36,16 @@ pub(crate) trait Steer {
 
     /// Returns true if a new layer can replace this one, which has had no call for `idle`. The
     /// stack of a key is dropped only if all its layers are at rest.
-    fn is_at_rest(&self, idle: Duration, now: Instant) -> bool;
+    fn is_evictable(&self, idle: Duration, now: Instant) -> bool;
 
     /// Returns true if the next call may have to wait, or may be rejected.
     fn is_degraded(&self) -> bool;
 
     /// Returns the layer's row on the status page, or `None` if it has only settings to show.
-    fn figures(&self, now: Instant) -> Option<Figures>;
+    fn stats(&self, now: Instant) -> Option<LayerStats>;
 
     /// Returns the state of the setting `trial`, if the layer has that setting.
-    fn trial(&self) -> Option<&Trial> {
+    fn dry_run(&self) -> Option<&DryRun> {
         None
     }
 
@@ -60,7 +60,7 @@ pub(crate) trait Steer {
     }
 
     /// Returns the record of a layer that only a change of its own table may change.
-    fn tables(&self) -> Option<&Tables<Self::Config>> {
+    fn file_overrides(&self) -> Option<&FileOverrides<Self::Config>> {
         None
     }
 
@@ -68,7 +68,7 @@ pub(crate) trait Steer {
     fn join(&self, _other: &Self) {}
 
     /// Loads the state of a healthy call into the processor's cache. Only an optimisation.
-    fn preload(&self) {}
+    fn prefetch(&self) {}
 
     /// Returns the settings of which the stacks of many keys keep one copy. Only an optimisation.
     fn shareable(&self) -> Option<&Settings<Self::Config>> {
@@ -76,13 +76,13 @@ pub(crate) trait Steer {
     }
 }
 
-/// The handle of a layer that keeps only its settings between calls. It gets [`Steer`].
+/// The handle of a layer that keeps only its settings between calls. It gets [`LayerControl`].
 pub(crate) trait SettingsOnly {
     type Config: Clone + Debug + PartialEq;
 
     const VALIDATE: Validate<Self::Config>;
 
-    fn scope(&self) -> &Scope;
+    fn labels(&self) -> &Labels;
 
     fn calls(&self) -> Option<&Calls>;
 
@@ -92,16 +92,16 @@ pub(crate) trait SettingsOnly {
         self.settings().set(config);
     }
 
-    fn preload(&self) {}
+    fn prefetch(&self) {}
 }
 
-impl<T: SettingsOnly> Steer for T {
+impl<T: SettingsOnly> LayerControl for T {
     type Config = T::Config;
 
     const VALIDATE: Validate<T::Config> = <T as SettingsOnly>::VALIDATE;
 
-    fn scope(&self) -> &Scope {
-        SettingsOnly::scope(self)
+    fn labels(&self) -> &Labels {
+        SettingsOnly::labels(self)
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -116,7 +116,7 @@ impl<T: SettingsOnly> Steer for T {
         SettingsOnly::apply(self, config);
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         true
     }
 
@@ -124,12 +124,12 @@ impl<T: SettingsOnly> Steer for T {
         false
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         None
     }
 
-    fn preload(&self) {
-        SettingsOnly::preload(self);
+    fn prefetch(&self) {
+        SettingsOnly::prefetch(self);
     }
 
     fn shareable(&self) -> Option<&Settings<T::Config>> {
@@ -147,7 +147,7 @@ pub(crate) enum Phase {
 }
 
 /// Checks new settings, logs the change and applies it.
-pub(crate) fn reconfigure<H: Steer>(
+pub(crate) fn reconfigure<H: LayerControl>(
     handle: &H,
     config: H::Config,
     phase: Phase,
@@ -155,7 +155,7 @@ pub(crate) fn reconfigure<H: Steer>(
     H::VALIDATE(&config)?;
     handle.check(&config)?;
     if phase == Phase::Running {
-        log_change(handle.scope(), &handle.current(), &config);
+        log_change(handle.labels(), &handle.current(), &config);
     }
     handle.apply(config);
     Ok(())
@@ -163,7 +163,7 @@ pub(crate) fn reconfigure<H: Steer>(
 
 /// Defines a handle with the field `shared`, and its methods `config` and `reconfigure`.
 ///
-/// `shared` is an `Arc` or a `ShardedArc`. The handle must implement [`Steer`].
+/// `shared` is an `Arc` or a `ShardedArc`. The handle must implement [`LayerControl`].
 macro_rules! handle {
     (
         $(#[$doc:meta])*
@@ -180,7 +180,7 @@ macro_rules! handle {
         impl $handle {
             /// Returns the current settings.
             pub fn config(&self) -> $config {
-                $crate::layer::Steer::current(self)
+                $crate::layer::LayerControl::current(self)
             }
 
             $(#[$reconfigure])*

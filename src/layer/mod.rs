@@ -2,19 +2,19 @@
 
 mod admission;
 mod changes;
-mod figures;
+mod dry_run;
+mod file_overrides;
 mod handle;
 mod ready;
 mod stack_deadline;
-mod tables;
-mod trial;
+mod stats;
 
 pub(crate) use crate::accessors::accessors;
-pub(crate) use admission::{Admission, Claim, Counted};
+pub(crate) use admission::{Admission, AdmissionGuard, Counted};
 pub(crate) use changes::log_change;
-pub(crate) use figures::{Figure, Figures};
-pub(crate) use handle::{Phase, SettingsOnly, Steer, Validate, handle, reconfigure};
+pub(crate) use dry_run::{DryRun, DryRunCounts};
+pub(crate) use file_overrides::{FileOverrides, apply_override};
+pub(crate) use handle::{LayerControl, Phase, SettingsOnly, Validate, handle, reconfigure};
 pub(crate) use ready::{CallIfReady, call_if_ready};
-pub(crate) use stack_deadline::{Cutoff, Duties, StackDeadline, TotalTime};
-pub(crate) use tables::{Tables, follow_table};
-pub(crate) use trial::{Trial, TrialCounts};
+pub(crate) use stack_deadline::{DeadlineRoles, DeadlineTimer, StackDeadline, TotalTime};
+pub(crate) use stats::{LayerStats, Stat};

@@ -26,7 +26,7 @@ pub(crate) trait TotalTime: Debug + Send + Sync {
 
 /// The work that a layer does for the deadline of its stack.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Duties {
+pub(crate) struct DeadlineRoles {
     /// No outer layer sets the deadline.
     pub(crate) starts: bool,
     /// No inner layer ends a running attempt at the deadline.
@@ -35,11 +35,11 @@ pub(crate) struct Duties {
 
 /// A layer's link to the deadline of its stack. It does nothing in a layer without a stack.
 #[derive(Debug, Default)]
-pub(crate) struct StackDeadline(OnceLock<(AssertUnwindSafe<Arc<dyn TotalTime>>, Duties)>);
+pub(crate) struct StackDeadline(OnceLock<(AssertUnwindSafe<Arc<dyn TotalTime>>, DeadlineRoles)>);
 
 impl StackDeadline {
     /// Links the layer, unless a clone of the builder has linked it before.
-    pub(crate) fn link(&self, total: Arc<dyn TotalTime>, duties: Duties) {
+    pub(crate) fn link(&self, total: Arc<dyn TotalTime>, duties: DeadlineRoles) {
         self.0.get_or_init(|| (AssertUnwindSafe(total), duties));
     }
 
@@ -75,25 +75,25 @@ impl StackDeadline {
 
     /// Returns the cutoff of a call. It is empty unless this layer has to end the call.
     #[inline]
-    pub(crate) fn cutoff(
+    pub(crate) fn deadline_timer(
         &self,
         deadline: impl FnOnce() -> Option<Deadline>,
         calls: &Calls,
-    ) -> Cutoff {
+    ) -> DeadlineTimer {
         let ends = self.0.get().is_some_and(|(_, duties)| duties.ends);
         let at = ends.then(deadline).flatten().and_then(Deadline::instant);
-        Cutoff(AssertUnwindSafe(at.map(|at| Alarm::new(at, calls))))
+        DeadlineTimer(AssertUnwindSafe(at.map(|at| ArmedTimer::new(at, calls))))
     }
 }
 
 /// Ends a call at its deadline, in a stack without a timeout layer.
 #[derive(Debug, Default)]
-pub(crate) struct Cutoff(AssertUnwindSafe<Option<Pin<Box<Alarm>>>>);
+pub(crate) struct DeadlineTimer(AssertUnwindSafe<Option<Pin<Box<ArmedTimer>>>>);
 
 /// Boxed, because few stacks need it, and it would enlarge the future of every call.
 #[pin_project]
 #[derive(Debug)]
-struct Alarm {
+struct ArmedTimer {
     /// Armed at the first pending poll.
     #[pin]
     timer: Timer,
@@ -102,7 +102,7 @@ struct Alarm {
     name: Name,
 }
 
-impl Cutoff {
+impl DeadlineTimer {
     /// Returns a rejection at the deadline. Poll it while the inner future is pending.
     #[inline]
     pub(crate) fn poll<E: From<Rejection>>(&mut self, cx: &mut Context<'_>) -> Poll<E> {
@@ -113,14 +113,14 @@ impl Cutoff {
     }
 }
 
-impl Alarm {
+impl ArmedTimer {
     #[cold]
     fn new(at: Instant, calls: &Calls) -> Pin<Box<Self>> {
         Box::pin(Self {
             timer: Timer::unarmed(),
             started: time::now(),
             at,
-            name: calls.scope().name(),
+            name: calls.labels().name(),
         })
     }
 

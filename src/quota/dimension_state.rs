@@ -276,7 +276,7 @@ impl DimensionState {
     }
 
     /// Returns true if replacing this state with a new one would not allow any more calls.
-    pub(super) fn is_at_rest(&self, now: Instant) -> bool {
+    pub(super) fn is_evictable(&self, now: Instant) -> bool {
         let mut configured = self.configured.iter();
         configured.all(|(_, balance)| balance.units >= balance.capacity())
             && self.reported.is_none_or(|old| old.age(now) >= old.reset)

@@ -9,7 +9,7 @@ use tower::Service;
 
 use crate::classify::Outcome;
 use crate::error::{Executed, Rejection, StackError};
-use crate::layer::{Admission, Claim as _};
+use crate::layer::{Admission, AdmissionGuard as _};
 use crate::transport;
 
 use super::policy::ResponseInfo;

@@ -10,9 +10,9 @@ use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Figures, StackDeadline, Steer, Validate, handle};
+use crate::layer::{LayerControl, LayerStats, StackDeadline, Validate, handle};
 use crate::sync::{self, Lock, ShardedArc, Toggle};
-use crate::telemetry::{Calls, Gauge, Histogram, Metered, Scope};
+use crate::telemetry::{Calls, Gauge, Histogram, Labels, Metered};
 use crate::time::{self, Instant};
 use crate::value::Name;
 
@@ -101,7 +101,7 @@ impl QuotaLayer {
     pub fn new(name: impl Into<Name>, config: impl Into<QuotaConfig>) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        let scope = Scope::new("quota", name.into());
+        let scope = Labels::new("quota", name.into());
         let shared = Shared {
             switch: Toggle::new(config.enabled),
             policy: Lock::new(Policy::new(config, time::now())),
@@ -228,13 +228,13 @@ impl QuotaHandle {
     }
 }
 
-impl Steer for QuotaHandle {
+impl LayerControl for QuotaHandle {
     type Config = QuotaConfig;
 
     const VALIDATE: Validate<QuotaConfig> = QuotaConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -253,22 +253,22 @@ impl Steer for QuotaHandle {
         });
     }
 
-    fn is_at_rest(&self, _: Duration, now: Instant) -> bool {
-        self.shared.policy.lock().is_at_rest(now)
+    fn is_evictable(&self, _: Duration, now: Instant) -> bool {
+        self.shared.policy.lock().is_evictable(now)
     }
 
     fn is_degraded(&self) -> bool {
         !self.snapshot().wait.is_zero()
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         let state = self.snapshot();
         let wait = state.wait.as_secs_f64();
         let units = |of: Dimension| Some((of.label(), u64::from(state.remaining(of)?)));
         let remaining: BTreeMap<_, _> = Dimension::ALL.into_iter().filter_map(units).collect();
         let left = |(of, units)| format!("{units} {of} left, ");
         let left: String = remaining.iter().map(left).collect();
-        let layer_stats = Figures::new("quota", format!("{left}{} waiting", state.waiting))
+        let layer_stats = LayerStats::new("quota", format!("{left}{} waiting", state.waiting))
             .note(wait > 0.0, format!("; next call in {} s", wait.ceil()))
             .value("waiting", state.waiting)
             .value("wait_seconds", wait);

@@ -6,15 +6,15 @@
 use std::mem;
 use std::time::Duration;
 
+use crate::failure_history::TTL_FROM_END;
 use crate::time::Instant;
-use crate::verdict::QUIET;
 
 /// The weight of a new duration in the averages.
 const WEIGHT: f64 = 1.0 / 16.0;
 
 /// A duration counts for one or two periods, so that the slow calls of a fault are forgotten soon
 /// after it.
-const PERIOD: Duration = Duration::from_secs(QUIET.as_secs() / 2);
+const PERIOD: Duration = Duration::from_secs(TTL_FROM_END.as_secs() / 2);
 
 /// The durations of recent calls.
 #[derive(Debug)]

@@ -151,7 +151,7 @@ mod named;
 mod pause;
 mod policy;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod queues;
 mod report;
 mod reservation;

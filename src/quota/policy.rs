@@ -261,11 +261,11 @@ impl Policy {
     }
 
     /// Returns true if replacing this state with a new one would not allow any more calls.
-    pub(super) fn is_at_rest(&mut self, now: Instant) -> bool {
+    pub(super) fn is_evictable(&mut self, now: Instant) -> bool {
         self.advance(now);
         let named = self.named.states(self.config.report_age(), now);
         let mut states = self.states.iter_mut().chain(named);
-        self.pause.remaining(now).is_zero() && states.all(|state| state.is_at_rest(now))
+        self.pause.remaining(now).is_zero() && states.all(|state| state.is_evictable(now))
     }
 
     fn pass(&mut self, call: &Call, named_wait: NamedWait, now: Instant) -> Decision {

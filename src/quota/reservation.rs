@@ -5,9 +5,9 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::error::{Executed, Kind, Rejection};
-use crate::layer::Claim;
+use crate::layer::AdmissionGuard;
 use crate::sync::ShardedRef;
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 use crate::time::{self, Instant, runtime};
 
 use super::dimension_state::Charge;
@@ -16,7 +16,7 @@ use super::policy::{Call, Decision, ResponseInfo};
 
 /// One call's reservation of quota.
 pub(super) struct Reservation {
-    pub(super) call_guard: Tally<Shared, ShardedRef<Shared>>,
+    pub(super) call_guard: CallGuard<Shared, ShardedRef<Shared>>,
     stage: Stage,
 }
 
@@ -32,7 +32,7 @@ enum Stage {
 impl Reservation {
     pub(super) fn new(shared: ShardedRef<Shared>) -> Self {
         Self {
-            call_guard: Tally::by(shared),
+            call_guard: CallGuard::start(shared),
             stage: Stage::Empty,
         }
     }
@@ -90,12 +90,12 @@ impl Reservation {
     }
 }
 
-impl Claim for Reservation {
+impl AdmissionGuard for Reservation {
     const LAYER: &'static str = "quota";
 
     type Shared = Shared;
 
-    fn tally(&mut self) -> &mut Tally<Shared, ShardedRef<Shared>> {
+    fn call_guard(&mut self) -> &mut CallGuard<Shared, ShardedRef<Shared>> {
         &mut self.call_guard
     }
 

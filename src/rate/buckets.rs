@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::sync::Lock;
-use crate::telemetry::{Counter, Scope, warning};
+use crate::telemetry::{Counter, Labels, warning};
 use crate::time::Instant;
 
 use super::RateKey;
@@ -41,14 +41,14 @@ pub(super) enum Owner {
 #[derive(Debug)]
 pub(super) struct WarningCounter {
     counter: Counter,
-    scope: Scope,
+    scope: Labels,
     warning: &'static str,
     /// The number of calls, and the time of the last one.
     seen: Lock<(u64, Option<Instant>)>,
 }
 
 impl Buckets {
-    pub(super) fn new(start: Instant, limits: &Arc<Limits>, scope: &Scope) -> Self {
+    pub(super) fn new(start: Instant, limits: &Arc<Limits>, scope: &Labels) -> Self {
         let warning_counter = |counter, warning| WarningCounter {
             counter,
             scope: scope.clone(),
@@ -124,7 +124,7 @@ impl Buckets {
         all.all(|bucket| bucket.usage(limits, self.nanos(now)) == Usage::NONE)
     }
 
-    pub(super) fn resize(&self, keys: u32, scope: &Scope) {
+    pub(super) fn resize(&self, keys: u32, scope: &Labels) {
         if keys == 0 {
             let what = "`keys` is 0, so all keys share one rate limit";
             warning(

@@ -131,7 +131,7 @@ impl RateConfig {
     }
 
     /// Returns true if the layer is in a dry run. A layer that is off decides nothing.
-    pub(super) const fn is_trial(&self) -> bool {
+    pub(super) const fn is_dry_run(&self) -> bool {
         self.enabled && self.trial
     }
 }

@@ -29,7 +29,7 @@ impl DryRunCall {
     /// Updates the limits as an enforcing layer would, but only counts a rejection.
     #[cold]
     pub(super) fn decide(self, settings: &Current, admitted: &mut Admitted) {
-        admitted.is_trial = true;
+        admitted.is_dry_run = true;
         let shared = admitted.call_guard.shared().clone();
         let caller = self.key.map(|key| CallerKey(key.own()));
         shared.dry_run.count_call();
@@ -54,7 +54,7 @@ impl DryRunCall {
                 cost: self.cost,
                 deadline: self.deadline,
                 slot: None,
-                is_trial: true,
+                is_dry_run: true,
             };
             return ask_in_background(shared_call, caller);
         }

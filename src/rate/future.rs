@@ -12,9 +12,9 @@ use tower::Service;
 use crate::classify::Outcome;
 use crate::context::Deadline;
 use crate::error::{Executed, Kind, Rejection, StackError};
-use crate::layer::{Admission, Claim};
+use crate::layer::{Admission, AdmissionGuard};
 use crate::sync::ShardedRef;
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 use crate::time::{self, Instant};
 
 use super::bucket::Bucket;
@@ -48,7 +48,7 @@ where
         let this = self.project();
         let finish = |mut result: Self::Output, admitted: Admitted| {
             match (&admitted.bucket, &mut result) {
-                (Some(bucket), Ok(response)) if this.report.is_on() && !admitted.is_trial => {
+                (Some(bucket), Ok(response)) if this.report.is_on() && !admitted.is_dry_run => {
                     let remaining = admitted.call_guard.remaining(bucket);
                     this.report.report(&remaining, response);
                 }
@@ -79,13 +79,13 @@ impl<S: Service<Req>, Req, R> fmt::Debug for ResponseFuture<S, Req, R> {
 
 /// A call that has been charged, or that waits for the store of a shared limit.
 pub(super) struct Admitted {
-    pub(super) call_guard: Tally<Shared, ShardedRef<Shared>>,
+    pub(super) call_guard: CallGuard<Shared, ShardedRef<Shared>>,
     /// Set only if the layer reports the remaining units, or may have to refund them.
     pub(super) bucket: Option<Arc<Bucket>>,
     /// The units to refund if an inner rate limit rejects the call.
     pub(super) refund: u32,
     /// True if the call arrived during a dry run. The response then stays unchanged.
-    pub(super) is_trial: bool,
+    pub(super) is_dry_run: bool,
 }
 
 impl Admitted {
@@ -161,13 +161,13 @@ impl Admitted {
     }
 }
 
-impl Claim for Admitted {
+impl AdmissionGuard for Admitted {
     const LAYER: &'static str = "rate";
 
     type Shared = Shared;
 
     #[inline]
-    fn tally(&mut self) -> &mut Tally<Shared, ShardedRef<Shared>> {
+    fn call_guard(&mut self) -> &mut CallGuard<Shared, ShardedRef<Shared>> {
         &mut self.call_guard
     }
 }

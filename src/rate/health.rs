@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::sync::Lock;
-use crate::telemetry::{Counter, OutageLog, Scope};
+use crate::telemetry::{Counter, Labels, OutageLog};
 use crate::time::{self, Instant};
 
 use super::Sharing;
@@ -40,7 +40,7 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    pub(super) fn new(sharing: Sharing, scope: &Scope) -> Self {
+    pub(super) fn new(sharing: Sharing, scope: &Labels) -> Self {
         Self {
             sharing,
             outages: OutageLog::new(),
@@ -92,7 +92,7 @@ impl Remote {
 
     /// Records the response to a request. A quick response to a probe proves little, because the
     /// store may reject only writes.
-    pub(super) fn responded(&self, scope: &Scope, sent_at: Instant, is_probe: bool) {
+    pub(super) fn responded(&self, scope: &Labels, sent_at: Instant, is_probe: bool) {
         let now = time::now();
         let waited = now.saturating_duration_since(sent_at);
         if waited < self.sharing.timeout {
@@ -108,7 +108,7 @@ impl Remote {
     /// Records the failure of a request.
     pub(super) fn failed(
         &self,
-        scope: &Scope,
+        scope: &Labels,
         sent_at: Instant,
         message: &'static str,
         cause: &dyn Display,

@@ -7,9 +7,9 @@ use tower::Layer;
 
 use crate::context::Ambient;
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Figures, Steer, Trial, Validate, handle};
+use crate::layer::{DryRun, LayerControl, LayerStats, Validate, handle};
 use crate::sync::{Lock, Settings, ShardedArc, Toggle};
-use crate::telemetry::{Calls, Gauge, Metered, Scope};
+use crate::telemetry::{Calls, Gauge, Labels, Metered};
 use crate::time::{self, Instant};
 use crate::value::{Name, Rate};
 
@@ -46,7 +46,7 @@ pub(super) struct Shared {
     pub(super) has_inner_limit: Toggle,
     /// Only for a limit that several processes share.
     pub(super) remote: Option<Arc<Remote>>,
-    pub(super) dry_run: Trial,
+    pub(super) dry_run: DryRun,
     calls: Calls,
 }
 
@@ -71,7 +71,7 @@ impl Shared {
 
     fn set_dry_run(&self, is_on: bool) {
         if is_on {
-            self.dry_run.prepare(self.calls.scope(), &KINDS);
+            self.dry_run.prepare(self.calls.labels(), &KINDS);
         }
         self.dry_run.turn(is_on);
     }
@@ -107,7 +107,7 @@ impl RateLayer {
         sharing: Option<Sharing>,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
-        let scope = Scope::new("rate", name);
+        let scope = Labels::new("rate", name);
         let limits = Arc::new(Limits::new(&config));
         let buckets = Buckets::new(time::now(), &limits, &scope);
         buckets.resize(config.keys, &scope);
@@ -121,11 +121,11 @@ impl RateLayer {
                 "Calls that wait for their rate limit.",
             ),
             remote: sharing.map(|sharing| Arc::new(Remote::new(sharing, &scope))),
-            dry_run: Trial::new(),
+            dry_run: DryRun::new(),
             calls: Calls::new(scope, &KINDS),
             settings: Settings::new(Current { config, limits }),
         };
-        shared.set_dry_run(shared.settings.get().config.is_trial());
+        shared.set_dry_run(shared.settings.get().config.is_dry_run());
         Ok(Self {
             shared: ShardedArc::new(shared),
             key: Unkeyed,
@@ -252,13 +252,13 @@ impl RateHandle {
     }
 }
 
-impl Steer for RateHandle {
+impl LayerControl for RateHandle {
     type Config = RateConfig;
 
     const VALIDATE: Validate<RateConfig> = RateConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -271,14 +271,14 @@ impl Steer for RateHandle {
 
     fn apply(&self, config: RateConfig) {
         let shared = &self.shared;
-        shared.buckets.resize(config.keys, self.scope());
-        shared.set_dry_run(config.is_trial());
+        shared.buckets.resize(config.keys, self.labels());
+        shared.set_dry_run(config.is_dry_run());
         let now = shared.buckets.nanos(time::now());
         let limits = Arc::new(shared.settings.get().limits.change(&config, now));
         shared.settings.set(Current { config, limits });
     }
 
-    fn is_at_rest(&self, _: Duration, now: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, now: Instant) -> bool {
         let limits = &self.shared.settings.get().limits;
         // The usage recorded in a dry run must not keep this stack from being evicted for another
         // key.
@@ -291,11 +291,11 @@ impl Steer for RateHandle {
         config.enabled && !config.trial && self.units_without_key() == Some(0)
     }
 
-    fn trial(&self) -> Option<&Trial> {
+    fn dry_run(&self) -> Option<&DryRun> {
         Some(&self.shared.dry_run)
     }
 
-    fn figures(&self, now: Instant) -> Option<Figures> {
+    fn stats(&self, now: Instant) -> Option<LayerStats> {
         let RateSnapshot { keys, config } = self.snapshot();
         let limits: Vec<_> = config.limits.iter().map(Rate::to_string).collect();
         let left = self.units_without_key();
@@ -305,20 +305,21 @@ impl Steer for RateHandle {
         };
         let (without_key, lacks_keys) = self.shared.buckets.without_key.seen(now);
         let (table_full, is_full) = self.shared.buckets.table_full.seen(now);
-        let layer_stats = Figures::new("rate limit", format!("{}, {state}", limits.join(" and ")))
-            .note(
-                lacks_keys,
-                format_args!("; calls without a key: {without_key}"),
-            )
-            .note(
-                is_full,
-                format_args!("; table of keys full, calls without room: {table_full}"),
-            )
-            .note(!config.enabled, "; off: no limit")
-            .note(config.is_trial(), "; in trial: not enforced")
-            .value("remaining", left)
-            .value("calls_without_key", without_key)
-            .value("calls_without_room", table_full);
+        let layer_stats =
+            LayerStats::new("rate limit", format!("{}, {state}", limits.join(" and ")))
+                .note(
+                    lacks_keys,
+                    format_args!("; calls without a key: {without_key}"),
+                )
+                .note(
+                    is_full,
+                    format_args!("; table of keys full, calls without room: {table_full}"),
+                )
+                .note(!config.enabled, "; off: no limit")
+                .note(config.is_dry_run(), "; in trial: not enforced")
+                .value("remaining", left)
+                .value("calls_without_key", without_key)
+                .value("calls_without_room", table_full);
         Some(layer_stats.value("keys", u64::try_from(keys).ok()))
     }
 }
@@ -354,7 +355,7 @@ mod tests {
         let layer = RateLayer::new("desk", config).unwrap();
         let layer = layer.key(|key: &Option<u8>| key.map(|key| RateKey::of(&key)));
         let service = layer.layer(service_fn(async |_| Ok::<_, BoxError>(())));
-        let text = || layer.handle().figures(time::now()).unwrap().text;
+        let text = || layer.handle().stats(time::now()).unwrap().text;
         service.clone().oneshot(Some(1)).await.unwrap();
         assert!(text().ends_with("keys: 1"), "{}", text());
         for key in [None, Some(2), Some(3)] {

@@ -216,7 +216,7 @@ mod policy;
 #[cfg(all(test, not(mainstay_loom)))]
 mod policy_tests;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod remote;
 mod report;
 mod service;

@@ -43,7 +43,7 @@ pub(super) struct SharedCall {
     /// `None` if the call may not wait for its turn.
     pub(super) slot: Option<QueueSlot>,
     /// True if the call arrived during a dry run, which may end before the store responds.
-    pub(super) is_trial: bool,
+    pub(super) is_dry_run: bool,
 }
 
 /// A call that has exceeded a limit.
@@ -192,7 +192,7 @@ impl SharedCall {
         request: &Request,
         StoreResponse { wait, meters }: StoreResponse,
     ) -> Option<Duration> {
-        let scope = self.shared.calls().scope();
+        let scope = self.shared.calls().labels();
         match wait {
             Ok(wait) => {
                 self.remote
@@ -217,7 +217,7 @@ impl SharedCall {
             "the store failed, so this process admits its share of the rate limit"
         };
         self.remote
-            .failed(self.shared.calls().scope(), sent_at, message, cause);
+            .failed(self.shared.calls().labels(), sent_at, message, cause);
     }
 
     /// Lets a late request continue in a background task, and returns `local`.
@@ -295,10 +295,10 @@ impl SharedCall {
     /// Returns the call's key in the store. A dry run has separate keys, so that it uses no units
     /// of an enforced limit with the same name.
     fn store_key(&self) -> String {
-        let name = self.shared.calls().scope().name();
+        let name = self.shared.calls().labels().name();
         // The suffix goes last. The key of an enforced limit never ends in text from the user, so
         // the two cannot collide.
-        let suffix = if self.is_trial { ":trial" } else { "" };
+        let suffix = if self.is_dry_run { ":trial" } else { "" };
         match self.owner {
             Owner::Unkeyed => format!("{}:unkeyed{suffix}", &*name),
             Owner::Key(key) => format!("{}:{:016x}{suffix}", &*name, key.common()),

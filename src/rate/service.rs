@@ -9,7 +9,7 @@ use crate::context::{Ambient, CallContext, Caller, CallerKey, Deadline, Entered}
 use crate::error::{Executed, Kind, StackError};
 use crate::layer::Admission;
 use crate::sync::ShardedArc;
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 use crate::time;
 
 use super::dry_run::DryRunCall;
@@ -46,10 +46,10 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
     {
         let shared = &self.shared;
         let mut admitted = Admitted {
-            call_guard: Tally::by(shared.hold()),
+            call_guard: CallGuard::start(shared.hold()),
             bucket: None,
             refund: 0,
-            is_trial: false,
+            is_dry_run: false,
         };
         let settings = shared.settings.get();
         if !settings.config.enabled {
@@ -89,7 +89,7 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
                 shared: shared.hold(),
                 remote: Arc::clone(remote),
                 limits: Arc::clone(limits),
-                is_trial: false,
+                is_dry_run: false,
                 owner,
                 bucket: bucket.into_owned(),
                 cost,
@@ -113,13 +113,13 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
 /// Sets the caller's key for the next bulkhead. The key of the outermost limit applies, but an
 /// enforced limit takes precedence over one in a dry run.
 #[inline]
-fn enter_caller(key: Option<RateKey>, is_trial: bool) -> Option<Entered<Caller>> {
+fn enter_caller(key: Option<RateKey>, is_dry_run: bool) -> Option<Entered<Caller>> {
     let own = key.map(|key| Caller {
         key: CallerKey(key.own()),
-        is_trial,
+        is_dry_run,
     });
     let caller = match Caller::current() {
-        Some(outer) if outer.is_trial && !is_trial => own.or(Some(outer)),
+        Some(outer) if outer.is_dry_run && !is_dry_run => own.or(Some(outer)),
         outer => outer.or(own),
     };
     caller.map(Entered::new)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::error::Kind;
 use crate::sync::Lock;
 use crate::sync::atomic::{AtomicU64, Ordering};
-use crate::telemetry::{Calls, Counter, Scope, decided, event};
+use crate::telemetry::{Calls, Counter, Labels, decided, event};
 use crate::time::Instant;
 
 /// The counters and events of one layer.
@@ -64,7 +64,7 @@ impl ExportedCounter {
 }
 
 impl RetryCounters {
-    pub(super) fn new(scope: Scope) -> Self {
+    pub(super) fn new(scope: Labels) -> Self {
         let stops = |stop: Stop| {
             scope.counter_by(
                 "mainstay_retry_stops_total",
@@ -97,7 +97,7 @@ impl RetryCounters {
         if let Some(count) = self.stops.get(why as usize) {
             count.add();
         }
-        decided(self.calls.scope(), "call not retried", why.label());
+        decided(self.calls.labels(), "call not retried", why.label());
     }
 
     /// Records whether the budget allowed a retry at `now`. Logs when the budget becomes exhausted,
@@ -107,14 +107,14 @@ impl RetryCounters {
         match change {
             Some(Change::Exhausted) => {
                 event(
-                    self.calls.scope(),
+                    self.calls.labels(),
                     "retry budget exhausted",
                     format_args!("some failed calls are not retried"),
                 );
             }
             Some(Change::Recovered) => {
                 event(
-                    self.calls.scope(),
+                    self.calls.labels(),
                     "retry budget available again",
                     format_args!("failed calls are retried as usual"),
                 );
@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn every_stop_has_its_own_counter_and_label() {
-        let counters = RetryCounters::new(Scope::new("retry", "test".into()));
+        let counters = RetryCounters::new(Labels::new("retry", "test".into()));
         for (times, stop) in Stop::ALL.into_iter().enumerate() {
             (0..times).for_each(|_| counters.stopped(stop));
         }

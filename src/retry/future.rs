@@ -10,10 +10,10 @@ use tower::Service;
 use crate::classify::Classify;
 use crate::context::CallContext;
 use crate::error::{Rejection, StackError};
-use crate::layer::Cutoff;
+use crate::layer::DeadlineTimer;
 use crate::replay::Replay;
 use crate::sync::ServiceRef;
-use crate::telemetry::{End, Tally};
+use crate::telemetry::{CallGuard, End};
 
 use super::layer::Shared;
 use super::retrier::{AttemptResult, Retrier, Wait};
@@ -53,8 +53,8 @@ struct Forwarded<F, S, K> {
     #[pin]
     inner: F,
     classify: K,
-    tally: Tally<Shared<S>, ServiceRef<Shared<S>>>,
-    cutoff: Cutoff,
+    tally: CallGuard<Shared<S>, ServiceRef<Shared<S>>>,
+    cutoff: DeadlineTimer,
 }
 
 /// `stage` comes first, so that the attempt is dropped before the call is counted.
@@ -85,8 +85,8 @@ impl<S: Service<Req>, Req, K, R, X> ResponseFuture<S, Req, K, R, X> {
     pub(super) const fn forwarded(
         inner: S::Future,
         classify: K,
-        tally: Tally<Shared<S>, ServiceRef<Shared<S>>>,
-        cutoff: Cutoff,
+        tally: CallGuard<Shared<S>, ServiceRef<Shared<S>>>,
+        cutoff: DeadlineTimer,
     ) -> Self {
         Self {
             state: State::Forwarded(Forwarded {

@@ -9,9 +9,9 @@ use tower::Layer;
 use crate::classify::{ByError, Declined, Failure};
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::layer::{Figures, StackDeadline, Steer, Validate, handle};
+use crate::layer::{LayerControl, LayerStats, StackDeadline, Validate, handle};
 use crate::sync::{Lock, ServiceArc, Settings, Summary, Toggle};
-use crate::telemetry::{Calls, Metered, Scope};
+use crate::telemetry::{Calls, Labels, Metered};
 use crate::time::Instant;
 use crate::value::{Name, Rng};
 
@@ -128,7 +128,7 @@ impl RetryLayer {
             stack_deadline: StackDeadline::default(),
             summary: Summary::new(CallSettings::of(&config).summary()),
             settings: Settings::new(config),
-            counters: RetryCounters::new(Scope::new("retry", name.into())),
+            counters: RetryCounters::new(Labels::new("retry", name.into())),
             waiters: Waiters::new(),
             has_quota: Toggle::new(false),
         });
@@ -307,13 +307,13 @@ impl RetryHandle {
     }
 }
 
-impl Steer for RetryHandle {
+impl LayerControl for RetryHandle {
     type Config = RetryConfig;
 
     const VALIDATE: Validate<RetryConfig> = RetryConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.counters.calls().scope()
+    fn labels(&self) -> &Labels {
+        self.shared.counters.calls().labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -346,7 +346,7 @@ impl Steer for RetryHandle {
             .change(summary, || shared.settings.set(config));
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         // The window of the default budget is shorter than the idle time.
         true
     }
@@ -355,18 +355,18 @@ impl Steer for RetryHandle {
         false
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         let snapshot = self.snapshot();
         let (retries, denied) = (snapshot.further_attempts(), snapshot.stops(Stop::Budget));
         let mut stops = BTreeMap::from(Stop::ALL.map(|stop| (stop.label(), snapshot.stops(stop))));
         stops.retain(|_, calls| *calls > 0);
-        let figures = Figures::new("retries", retries)
+        let figures = LayerStats::new("retries", retries)
             .note(denied > 0, format!(" ({denied} denied by the budget)"));
         Some(figures.value("retries", retries).value("stops", stops))
     }
 
-    fn preload(&self) {
-        self.shared.counters.calls().preload();
+    fn prefetch(&self) {
+        self.shared.counters.calls().prefetch();
     }
 
     fn shareable(&self) -> Option<&Settings<RetryConfig>> {

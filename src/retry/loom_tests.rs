@@ -3,7 +3,7 @@
 use loom::sync::Arc;
 use loom::thread;
 
-use crate::telemetry::Scope;
+use crate::telemetry::Labels;
 
 use super::Stop;
 use super::counters::RetryCounters;
@@ -11,7 +11,7 @@ use super::counters::RetryCounters;
 #[test]
 fn loom_concurrent_counts_are_not_lost() {
     loom::model(|| {
-        let counters = Arc::new(RetryCounters::new(Scope::new("retry", "test".into())));
+        let counters = Arc::new(RetryCounters::new(Labels::new("retry", "test".into())));
         let twin = Arc::clone(&counters);
         let other = thread::spawn(move || twin.stopped(Stop::Budget));
         counters.stopped(Stop::Budget);

@@ -291,7 +291,7 @@ mod lists;
 mod loom_tests;
 mod policy;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod retrier;
 mod service;
 mod watch;
@@ -308,6 +308,6 @@ pub use counters::{RetrySnapshot, Stop};
 pub use future::ResponseFuture;
 pub use layer::{RetryHandle, RetryLayer};
 #[cfg(feature = "stack")]
-pub(crate) use presets::AsStatus;
+pub(crate) use protocols::AsStatus;
 pub use service::Retry;
 pub use watch::RetryEvent;

@@ -11,9 +11,9 @@ use tower::load_shed::error::Overloaded;
 use tower::{BoxError, Service};
 
 use crate::classify::{Classify, Failure, Outcome, Pushback};
-use crate::context::{CallContext, Tried, count_resend, enter_attempt, enter_deadline};
+use crate::context::{CallContext, TriedEndpoints, count_resend, enter_attempt, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError, boxed_rejection};
-use crate::layer::Cutoff;
+use crate::layer::DeadlineTimer;
 use crate::replay::Replay;
 use crate::telemetry::{Cause, End, earlier_failure};
 use crate::time::{self, Instant, Timer};
@@ -35,10 +35,10 @@ pub(super) struct Retrier<S, Req, K, R, X> {
     pub(super) classify: K,
     pub(super) replay: R,
     pub(super) context: X,
-    pub(super) tried: Tried,
+    pub(super) tried: TriedEndpoints,
     /// The failure of the newest attempt that was retried. It becomes the source of a rejection.
     pub(super) failed: Option<Arc<dyn StdError + Send + Sync>>,
-    pub(super) cutoff: Cutoff,
+    pub(super) cutoff: DeadlineTimer,
     /// Not in the guard, so that a call writes it straight into its future.
     pub(super) state: RetryState,
     pub(super) guard: RetryGuard<S>,
@@ -86,7 +86,7 @@ where
         cx: &mut Context<'_>,
     ) -> Poll<Result<S::Response, S::Error>> {
         let _entered = enter_attempt(self.state.attempt());
-        let _tried = self.tried.lend();
+        let _tried = self.tried.enter();
         match attempt.poll(cx) {
             Poll::Ready(result) => Poll::Ready(result),
             Poll::Pending => self.cutoff.poll(cx).map(Err),
@@ -102,7 +102,7 @@ where
             outcome = self.apply_list(outcome, response, statuses);
         }
         let status = || self.classify.response_status(result.as_ref().ok()?);
-        self.tried.overrule(outcome, status)
+        self.tried.apply_failover(outcome, status)
     }
 
     /// Makes a response a transient failure if its status is in the user's list.
@@ -167,7 +167,7 @@ where
     ) -> Option<Timer> {
         self.guard.settle(Outcome::Failure(failure));
         let safety = self.safety(failure);
-        self.tried.leave();
+        self.tried.avoid_latest();
         let failure = match (self.tried.skips_wait(), failure.requested_pushback()) {
             // The balancer has another tier, to which this wait does not apply.
             (true, Pushback::After(_)) => failure.with_pushback(Pushback::None),

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use crate::error::ConfigError;
 use crate::http::ShutdownNotice;
 use crate::stack::Registry;
-use crate::telemetry::{Scope, event, warning};
+use crate::telemetry::{Labels, event, warning};
 use crate::value::Name;
 
 use super::idempotency::IdempotencyLayers;
@@ -180,7 +180,7 @@ impl Shutdown {
     /// need a worker.
     pub async fn run(self) -> Result<(), ShutdownError> {
         let (config, mut idempotency, mut tasks) = (self.config, self.idempotency, self.tasks);
-        let scope = Scope::new("shutdown", "process".into());
+        let scope = Labels::new("shutdown", "process".into());
         let steps = async {
             first(self.begin, tasks.until_failure()).await;
             let limit = config.limit;

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use tokio::task::JoinHandle;
 use tower::BoxError;
 
-use crate::telemetry::{Cause, Scope, warning};
+use crate::telemetry::{Cause, Labels, warning};
 use crate::value::Name;
 
 /// The output of a server or worker: `()`, or a `Result` of it. The trait is sealed.
@@ -110,7 +110,7 @@ impl Tasks {
             };
             self.has_lost_a_server |= task.role == Role::Server;
             if let Err(error) = ended.unwrap_or_else(|panic| Err(panic.into())) {
-                let scope = Scope::new("shutdown", task.name.clone());
+                let scope = Labels::new("shutdown", task.name.clone());
                 let cause = Cause::Error(&*error);
                 warning(&scope, "a task failed", format_args!("{cause}"));
                 self.failed.push((task.name.clone(), error));

@@ -2,7 +2,7 @@
 
 use crate::layer::{SettingsOnly, Validate};
 use crate::sync::Settings;
-use crate::telemetry::{Calls, Scope};
+use crate::telemetry::{Calls, Labels};
 
 /// The type of a layer that this build does not have. It has no values.
 ///
@@ -39,7 +39,7 @@ impl<const LAYER: char> SettingsOnly for Absent<LAYER> {
 
     const VALIDATE: Validate<Self> = |config| match config.0 {};
 
-    fn scope(&self) -> &Scope {
+    fn labels(&self) -> &Labels {
         match self.0 {}
     }
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::deadline::{DeadlineConfig, DeadlineHandle, DeadlineLayer};
-use crate::layer::{Duties, StackDeadline};
-use crate::telemetry::{Scope, warning};
+use crate::layer::{DeadlineRoles, StackDeadline};
+use crate::telemetry::{Labels, warning};
 use crate::value::Name;
 
 use super::Part;
@@ -47,13 +47,13 @@ impl ClientDeadline {
             .any(|part| matches!(part, Part::DeadlineClient(_)));
         if own.is_some() && layers.is_empty() && !sends_deadline {
             warning(
-                &Scope::new("deadline", self.name),
+                &Labels::new("deadline", self.name),
                 "the deadline cannot end a running call",
                 format_args!("keep the timeout, the breaker, the bulkhead or the retry"),
             );
         }
         for (number, layer) in (1..).zip(&layers) {
-            let roles = Duties {
+            let roles = DeadlineRoles {
                 starts: number == 1 && own.is_none(),
                 ends: number == layers.len(),
             };
@@ -64,7 +64,7 @@ impl ClientDeadline {
             _ => None,
         });
         for layer in self.shared_layers.iter().map(Arc::as_ref).chain(bodies) {
-            let roles = Duties {
+            let roles = DeadlineRoles {
                 starts: true,
                 ends: false,
             };

@@ -7,7 +7,7 @@ use crate::breaker::BreakerHandle;
 use crate::error::ConfigError;
 use crate::layer::Phase;
 use crate::sync::Lock;
-use crate::telemetry::{Scope, warning};
+use crate::telemetry::{Labels, warning};
 use crate::value::Name;
 
 use super::changes::Changes;
@@ -281,7 +281,7 @@ impl StackHandle {
                 continue;
             }
             if let Some(why) = defaults::ineffective_setting_warning(&new) {
-                let scope = Scope::new(part.kind(), self.name.clone());
+                let scope = Labels::new(part.kind(), self.name.clone());
                 warning(&scope, "a setting has no effect", format_args!("{why}"));
             }
             if !new.is_same(&part.config()) {
@@ -324,7 +324,7 @@ impl StackHandle {
 
 pub(super) fn warn_of_replaced(kind: &'static str, stack: &Name) {
     warning(
-        &Scope::new(kind, stack.clone()),
+        &Labels::new(kind, stack.clone()),
         "a setting has no effect",
         format_args!("its layer was replaced; give the setting to the new layer"),
     );

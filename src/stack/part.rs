@@ -22,7 +22,7 @@ use crate::hedge::{HedgeConfig, HedgeHandle};
 use crate::http::{BodyTimeoutConfig, BodyTimeoutHandle, RequestBodyConfig, RequestBodyHandle};
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{AnyStoreHandle, IdempotencyConfig, IdempotencyHandle, Store};
-use crate::layer::{self, Figures, Phase, Steer, Trial};
+use crate::layer::{self, DryRun, LayerControl, LayerStats, Phase};
 use crate::quota::{QuotaConfig, QuotaHandle};
 use crate::rate::{RateConfig, RateHandle};
 use crate::retry::{RetryConfig, RetryHandle};
@@ -44,7 +44,7 @@ use super::absent::{Leader as LeaderConfig, Leader as LeaderHandle};
 
 /// Defines [`Part`] and [`PartConfig`], with one variant for each kind of layer that has settings.
 ///
-/// Their methods forward to [`Steer`], which each layer implements in its own folder.
+/// Their methods forward to [`LayerControl`], which each layer implements in its own folder.
 macro_rules! parts {
     ($($(#[$doc:meta])* $kind:ident($handle:ty, $config:ty) = $name:literal,)*) => {
         /// The handle of one layer of a stack. A *part* is a layer that has settings.
@@ -109,10 +109,10 @@ macro_rules! parts {
             }
 
             /// Returns the layer's identity, if it tracks its own overrides from files in
-            /// [`layer::Tables`]. Switches and chaos layers do.
+            /// [`layer::FileOverrides`]. Switches and chaos layers do.
             pub(super) fn overrides_id(&self) -> Option<*const ()> {
                 match self {
-                    $(Self::$kind(handle) => handle.tables().map(|it| ptr::from_ref(it).cast()),)*
+                    $(Self::$kind(handle) => handle.file_overrides().map(|it| ptr::from_ref(it).cast()),)*
                 }
             }
 
@@ -120,12 +120,12 @@ macro_rules! parts {
             /// that tracks its own overrides.
             pub(super) fn code_config(&self) -> Option<PartConfig> {
                 match self {
-                    $(Self::$kind(handle) => handle.tables()?.code().map(PartConfig::$kind),)*
+                    $(Self::$kind(handle) => handle.file_overrides()?.code().map(PartConfig::$kind),)*
                 }
             }
 
             /// Applies the table of the stack `name` to a layer that tracks its own overrides; see
-            /// [`layer::follow_table`].
+            /// [`layer::apply_override`].
             pub(super) fn apply_table(
                 &self,
                 name: &str,
@@ -135,17 +135,17 @@ macro_rules! parts {
             ) -> bool {
                 match (self, table) {
                     $((Self::$kind(handle), Some(PartConfig::$kind(table))) => {
-                        layer::follow_table(handle, name, Some(table), at, phase)
+                        layer::apply_override(handle, name, Some(table), at, phase)
                     })*
                     $((Self::$kind(handle), _) => {
-                        layer::follow_table(handle, name, None, at, phase)
+                        layer::apply_override(handle, name, None, at, phase)
                     })*
                 }
             }
 
-            pub(super) fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
+            pub(super) fn is_evictable(&self, idle: Duration, now: Instant) -> bool {
                 match self {
-                    $(Self::$kind(handle) => handle.is_at_rest(idle, now),)*
+                    $(Self::$kind(handle) => handle.is_evictable(idle, now),)*
                 }
             }
 
@@ -155,27 +155,27 @@ macro_rules! parts {
                 }
             }
 
-            pub(crate) fn stats(&self, now: Instant) -> Option<Figures> {
+            pub(crate) fn stats(&self, now: Instant) -> Option<LayerStats> {
                 match self {
-                    $(Self::$kind(handle) => handle.figures(now),)*
+                    $(Self::$kind(handle) => handle.stats(now),)*
                 }
             }
 
-            pub(crate) fn dry_run(&self) -> Option<&Trial> {
+            pub(crate) fn dry_run(&self) -> Option<&DryRun> {
                 match self {
-                    $(Self::$kind(handle) => handle.trial(),)*
+                    $(Self::$kind(handle) => handle.dry_run(),)*
                 }
             }
 
             pub(super) fn calls(&self) -> Option<&Calls> {
                 match self {
-                    $(Self::$kind(handle) => Steer::calls(handle),)*
+                    $(Self::$kind(handle) => LayerControl::calls(handle),)*
                 }
             }
 
             pub(super) fn prefetch(&self) {
                 match self {
-                    $(Self::$kind(handle) => handle.preload(),)*
+                    $(Self::$kind(handle) => handle.prefetch(),)*
                 }
             }
 

@@ -13,8 +13,8 @@ use tower::util::Oneshot;
 use tower::{Layer, Service};
 
 use crate::error::ConfigError;
-use crate::sync::{AtRest, Keyed, Lock, short_key, unsharded};
-use crate::telemetry::{Counter, Scope};
+use crate::sync::{Evictable, Keyed, Lock, short_key, unsharded};
+use crate::telemetry::{Counter, Labels};
 use crate::time::Instant;
 use crate::value::Name;
 
@@ -138,7 +138,7 @@ impl<K, L> PerKeyLayer<K, L> {
     ) -> Result<Self, ConfigError> {
         let name = name.into();
         let overflow = make(Name::from("other keys").in_family(name.label()))?;
-        let scope = Scope::new("per_key", name.clone());
+        let scope = Labels::new("per_key", name.clone());
         let family = Family {
             overflow_calls: scope.keys_without_room(),
             make: Box::new(make),
@@ -245,13 +245,13 @@ impl<L> KeyStack<L> {
     }
 }
 
-impl<L> AtRest for KeyStack<L> {
-    fn is_at_rest(&self, now: Instant) -> bool {
+impl<L> Evictable for KeyStack<L> {
+    fn is_evictable(&self, now: Instant) -> bool {
         self.layer
             .handle()
             .parts()
             .iter()
-            .all(|part| part.is_at_rest(Self::IDLE_AFTER, now))
+            .all(|part| part.is_evictable(Self::IDLE_AFTER, now))
     }
 }
 

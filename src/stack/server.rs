@@ -14,7 +14,7 @@ use crate::http::{
 #[cfg(feature = "idempotency")]
 use crate::idempotency::{IdempotencyLayer, Store};
 use crate::rate::RateLayer;
-use crate::telemetry::{Scope, warning};
+use crate::telemetry::{Labels, warning};
 use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::{TraceConfig, TraceServerLayer};
 use crate::value::Name;
@@ -181,7 +181,7 @@ impl<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
         layer: New,
     ) -> ServerBuilder<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, New, Last, Body> {
         if !is_identity::<Around>() {
-            let scope = Scope::new("stack", self.name().clone());
+            let scope = Labels::new("stack", self.name().clone());
             warning(
                 &scope,
                 "`around_handler` replaces its earlier layer",

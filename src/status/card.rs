@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use serde_json::Value;
 
-use crate::layer::{Figures, TrialCounts};
+use crate::layer::{DryRunCounts, LayerStats};
 
 use super::chart::Charts;
 use super::overview::{Keys, StackView};
@@ -50,7 +50,7 @@ impl StackView {
     /// Writes a box for each layer that is in a dry run.
     fn dry_runs(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for part in &self.parts {
-            let Some(TrialCounts {
+            let Some(DryRunCounts {
                 calls,
                 would_reject,
             }) = part.dry_run
@@ -110,7 +110,7 @@ impl StackView {
     }
 
     /// Returns the stats of the layers, sorted by label, which puts the circuit first.
-    fn stats(&self) -> Vec<&Figures> {
+    fn stats(&self) -> Vec<&LayerStats> {
         let parts = self.parts.iter();
         let mut all: Vec<_> = parts.filter_map(|part| part.stats.as_ref()).collect();
         all.sort_by_key(|stats| stats.label);
@@ -219,7 +219,7 @@ fn key_list<'a>(f: &mut Formatter<'_>, keys: impl Iterator<Item = &'a StackView>
     f.write_str("</ul>")
 }
 
-impl Display for Figures {
+impl Display for LayerStats {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.label, Escaped(&self.text))
     }

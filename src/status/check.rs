@@ -12,7 +12,7 @@ use tower::BoxError;
 
 use crate::error::ConfigError;
 use crate::sync::Lock;
-use crate::telemetry::{Scope, event};
+use crate::telemetry::{Labels, event};
 use crate::time;
 use crate::value::Rng;
 
@@ -151,7 +151,7 @@ impl RunningCheck {
 
 /// Runs a check on a timer until the future is dropped.
 pub(super) async fn watch(check: Check, running: Arc<RunningCheck>) {
-    let scope = Scope::new("check", running.name.as_str().into());
+    let scope = Labels::new("check", running.name.as_str().into());
     let (rng, mut runs) = (Rng::thread(), JoinSet::new());
     loop {
         let result = run(&check, &mut runs).await;

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::stack::{Part, Registry, StackHandle};
 use crate::sync::Lock;
-use crate::telemetry::{Scope, event};
+use crate::telemetry::{Labels, event};
 use crate::time::{self, Instant, runtime};
 use crate::value::Ratio;
 
@@ -141,7 +141,7 @@ impl Health {
     pub fn drain(&self) {
         let was_draining = std::mem::replace(&mut *self.shared.is_draining.lock(), true);
         if !was_draining {
-            let scope = Scope::new("health", "process".into());
+            let scope = Labels::new("health", "process".into());
             event(
                 &scope,
                 "this instance is draining",

@@ -7,7 +7,7 @@ use std::{iter, ptr};
 
 use serde::Serialize;
 
-use crate::layer::TrialCounts;
+use crate::layer::DryRunCounts;
 use crate::stack::{LayerId, Part, SourceState};
 use crate::time::{Age, Instant};
 
@@ -236,7 +236,7 @@ impl ViewBuilder<'_> {
 
     /// Adds up one layer's dry-run counts over a stack and its keys. A layer that several keys
     /// share is counted once.
-    fn dry_run(&self, stack: &CollectedStack, layer_id: LayerId) -> Option<TrialCounts> {
+    fn dry_run(&self, stack: &CollectedStack, layer_id: LayerId) -> Option<DryRunCounts> {
         let mut seen = HashSet::new();
         iter::once(stack)
             .chain(&stack.keys)
@@ -249,7 +249,7 @@ impl ViewBuilder<'_> {
             .filter_map(|(_, part)| part.dry_run())
             .filter(|dry_run| dry_run.is_on() && seen.insert(ptr::from_ref(*dry_run)))
             .filter_map(|dry_run| dry_run.last_minute(self.collector.now))
-            .reduce(TrialCounts::plus)
+            .reduce(DryRunCounts::plus)
     }
 
     fn keys(&self, keys: &[CollectedStack]) -> Keys {

@@ -3,7 +3,7 @@
 use serde::{Serialize, Serializer};
 use serde_json::{Value, to_value};
 
-use crate::layer::{Figures, TrialCounts};
+use crate::layer::{DryRunCounts, LayerStats};
 use crate::stack::Part;
 use crate::time::Instant;
 use crate::value::current_name;
@@ -16,17 +16,17 @@ pub(super) struct PartView {
     pub(super) table: String,
     pub(super) degraded: bool,
     #[serde(flatten)]
-    pub(super) stats: Option<Figures>,
+    pub(super) stats: Option<LayerStats>,
     /// The counts of a dry run, if one is active. For a `PerKeyLayer`, these are the counts of all
     /// its keys.
     #[serde(rename = "trial", skip_serializing_if = "Option::is_none")]
-    pub(super) dry_run: Option<TrialCounts>,
+    pub(super) dry_run: Option<DryRunCounts>,
     /// The layer's settings, as they are written in settings files. Null for the stack of a key.
     #[serde(skip_serializing_if = "Value::is_null")]
     pub(super) settings: Value,
 }
 
-impl Serialize for Figures {
+impl Serialize for LayerStats {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.collect_map(self.values.iter().map(|(name, value)| (name, value)))
     }
@@ -36,7 +36,7 @@ impl PartView {
     pub(super) fn new(
         table: String,
         part: &Part,
-        dry_run: Option<TrialCounts>,
+        dry_run: Option<DryRunCounts>,
         now: Instant,
     ) -> Self {
         Self {

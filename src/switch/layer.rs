@@ -7,9 +7,9 @@ use std::time::Duration;
 use tower::Layer;
 
 use crate::error::Kind;
-use crate::layer::{Figures, Steer, Tables, Validate, handle};
+use crate::layer::{FileOverrides, LayerControl, LayerStats, Validate, handle};
 use crate::sync::{Lock, Settings, ShardedArc};
-use crate::telemetry::{Calls, Gauge, Metered, Scope};
+use crate::telemetry::{Calls, Gauge, Labels, Metered};
 use crate::time::Instant;
 use crate::value::hash::{hash, mix};
 use crate::value::{Name, Ratio, Rng};
@@ -25,7 +25,7 @@ pub(super) struct Shared {
     calls: Calls,
     /// Locked while the settings change.
     off_share: Lock<Gauge>,
-    tables: Tables<SwitchConfig>,
+    tables: FileOverrides<SwitchConfig>,
     /// The header names that were passed to `by_header`.
     pub(super) user_headers: Lock<BTreeSet<String>>,
 }
@@ -71,12 +71,12 @@ impl Switch {
     /// `name` decides which users are in a share. A different name selects different users.
     pub fn new(name: impl Into<Name>, config: impl Into<SwitchConfig>) -> Self {
         let name = name.into();
-        let (salt, scope) = (hash(name.as_bytes()), Scope::new("switch", name));
+        let (salt, scope) = (hash(name.as_bytes()), Labels::new("switch", name));
         let text = "The share of the users for whom a feature is off.";
         let shared = ShardedArc::new(Shared {
             settings: Settings::new(SwitchConfig::default()),
             salt,
-            tables: Tables::new(SwitchConfig::effective_share),
+            tables: FileOverrides::new(SwitchConfig::effective_share),
             user_headers: Lock::default(),
             off_share: Lock::new(scope.gauge("mainstay_switch_off_share", text)),
             calls: Calls::new(scope, &[Kind::SwitchedOff, Kind::DeadlineExceeded]),
@@ -105,13 +105,13 @@ impl Switch {
     }
 }
 
-impl Steer for Switch {
+impl LayerControl for Switch {
     type Config = SwitchConfig;
 
     const VALIDATE: Validate<SwitchConfig> = |_| Ok(());
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -130,13 +130,13 @@ impl Steer for Switch {
         self.shared.settings.set(config);
     }
 
-    fn tables(&self) -> Option<&Tables<SwitchConfig>> {
+    fn file_overrides(&self) -> Option<&FileOverrides<SwitchConfig>> {
         Some(&self.shared.tables)
     }
 
     /// A switch that is off must not be evicted, because a new stack for the same key could have
     /// the feature on again.
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         self.current().on
     }
 
@@ -144,7 +144,7 @@ impl Steer for Switch {
         self.current().effective_share() < Ratio::ONE
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         let effective_share = self.current().effective_share();
         let percent = f64::from(effective_share.millionths()) / 10_000.0;
         let text = match effective_share {
@@ -152,7 +152,7 @@ impl Steer for Switch {
             Ratio::ONE => "on".to_owned(),
             _ => format!("on for {percent} %"),
         };
-        Some(Figures::new("switch", text).value("on_share", effective_share.as_f64()))
+        Some(LayerStats::new("switch", text).value("on_share", effective_share.as_f64()))
     }
 }
 

@@ -77,7 +77,7 @@
 mod config;
 mod layer;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod service;
 #[cfg(feature = "stack")]
 mod stack;
@@ -85,5 +85,5 @@ mod stack;
 pub use config::SwitchConfig;
 pub use layer::{NoUser, Switch, SwitchLayer};
 #[cfg(feature = "http")]
-pub use presets::UserHeader;
+pub use protocols::UserHeader;
 pub use service::{ResponseFuture, Switched};

@@ -11,7 +11,7 @@ use crate::classify::Outcome;
 use crate::context::Deadline;
 use crate::error::{Executed, Kind, StackError};
 use crate::layer::{Admission, Counted};
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 
 use super::layer::{Shared, UserOf};
 use super::{NoUser, SwitchLayer};
@@ -46,7 +46,7 @@ where
 
     fn call(&mut self, request: Req) -> Self::Future {
         let SwitchLayer { shared, user } = &self.layer;
-        let mut call_guard = Tally::by(shared.hold());
+        let mut call_guard = CallGuard::start(shared.hold());
         ResponseFuture(if shared.admits(|| user.user(&request)) {
             let deadline = Deadline::current().unwrap_or(Deadline::NEVER);
             Admission::now(&mut self.inner, request, deadline, Counted(call_guard))

@@ -36,13 +36,13 @@ struct Entry<V> {
 }
 
 /// Decides whether an unused value can be dropped.
-pub(crate) trait AtRest {
+pub(crate) trait Evictable {
     /// How long a value must be unused before it is dropped. The default is longer than the windows
     /// of breakers and retry budgets, which are then empty.
     const IDLE_AFTER: Duration = Duration::from_secs(60);
 
     /// Returns true if a new value would act in the same way from `now` on.
-    fn is_at_rest(&self, now: Instant) -> bool;
+    fn is_evictable(&self, now: Instant) -> bool;
 }
 
 /// The values that are checked for each key without room. More than one, so that room appears
@@ -64,7 +64,7 @@ pub(crate) fn short_key(key: &str) -> Cow<'_, str> {
     format!("{}~{hash:016x}", start.unwrap_or_default()).into()
 }
 
-impl<V: AtRest> Keyed<V> {
+impl<V: Evictable> Keyed<V> {
     /// `shared` is for all keys without room.
     pub(crate) fn new(capacity: usize, shared: V) -> Self {
         let entries = Entries {
@@ -129,7 +129,7 @@ impl<V: AtRest> Keyed<V> {
     }
 }
 
-impl<V: AtRest> Entries<V> {
+impl<V: Evictable> Entries<V> {
     fn find(&mut self, key: &str, now: Instant) -> Option<Arc<V>> {
         let entry = self.values.get_mut(key)?;
         entry.used = now;
@@ -159,11 +159,11 @@ impl<V: AtRest> Entries<V> {
     }
 }
 
-impl<V: AtRest> Entry<V> {
+impl<V: Evictable> Entry<V> {
     fn is_idle(&self, now: Instant) -> bool {
         now.saturating_duration_since(self.used) >= V::IDLE_AFTER
             && Arc::strong_count(&self.value) == 1
-            && self.value.is_at_rest(now)
+            && self.value.is_evictable(now)
     }
 }
 
@@ -178,8 +178,8 @@ mod tests {
         is_busy: AtomicBool,
     }
 
-    impl AtRest for State {
-        fn is_at_rest(&self, _: Instant) -> bool {
+    impl Evictable for State {
+        fn is_evictable(&self, _: Instant) -> bool {
             !self.is_busy.load(Ordering::Relaxed)
         }
     }

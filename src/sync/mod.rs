@@ -18,7 +18,7 @@ mod service;
 mod sharded;
 mod summary;
 
-pub(crate) use keyed::{AtRest, Keyed, short_key};
+pub(crate) use keyed::{Evictable, Keyed, short_key};
 pub(crate) use primitives::{MutexGuard, atomic};
 pub(crate) use service::{ServiceArc, ServiceRef};
 pub(crate) use sharded::{

@@ -32,9 +32,9 @@ impl<T> ServiceArc<T> {
 
     /// Loads the memory of [`hold`](Self::hold) into the processor's cache, and returns the value.
     #[inline]
-    pub(crate) fn preload(&self) -> &T {
+    pub(crate) fn prefetch(&self) -> &T {
         match self {
-            Self::Sharded(value) => value.preload(),
+            Self::Sharded(value) => value.prefetch(),
             Self::Plain(value) => value,
         }
     }

@@ -127,7 +127,7 @@ impl<T> ShardedArc<T> {
     }
 
     /// Loads the memory of [`hold`](Self::hold) into the processor's cache, and returns the value.
-    pub(crate) fn preload(&self) -> &T {
+    pub(crate) fn prefetch(&self) -> &T {
         let shard = own(&self.0.shards);
         black_box((Arc::strong_count(&shard.0), &**shard));
         self

@@ -21,7 +21,7 @@ mod enabled {
 
     use crate::context::{CallerKey, TraceContext};
     use crate::error::Kind;
-    use crate::telemetry::{Paths, Scope, without_url_secrets};
+    use crate::telemetry::{Labels, Paths, without_url_secrets};
 
     /// Logs a change of state at info level: `what` is a fixed sentence, `detail` the particulars.
     ///
@@ -29,7 +29,7 @@ mod enabled {
     /// `what` keeps the old words, because alerts search for them.
     ///
     /// The detail may hold foreign text. It is a string field, so that text logs quote it.
-    pub(crate) fn event(scope: &Scope, what: &'static str, detail: fmt::Arguments<'_>) {
+    pub(crate) fn event(scope: &Labels, what: &'static str, detail: fmt::Arguments<'_>) {
         tracing::info!(
             target: "mainstay",
             layer = scope.layer,
@@ -40,7 +40,7 @@ mod enabled {
     }
 
     /// Logs a step within a longer change at debug level, with the fields of [`event`].
-    pub(crate) fn minor_event(scope: &Scope, what: &'static str, detail: fmt::Arguments<'_>) {
+    pub(crate) fn minor_event(scope: &Labels, what: &'static str, detail: fmt::Arguments<'_>) {
         tracing::debug!(
             target: "mainstay",
             layer = scope.layer,
@@ -51,7 +51,7 @@ mod enabled {
     }
 
     /// Logs a change of state that needs attention at warn level, with the fields of [`event`].
-    pub(crate) fn warning(scope: &Scope, what: &'static str, detail: fmt::Arguments<'_>) {
+    pub(crate) fn warning(scope: &Labels, what: &'static str, detail: fmt::Arguments<'_>) {
         tracing::warn!(
             target: "mainstay",
             layer = scope.layer,
@@ -72,7 +72,7 @@ mod enabled {
     }
 
     /// Logs a decision about a single call at debug level.
-    pub(crate) fn decided(scope: &Scope, what: &'static str, why: &'static str) {
+    pub(crate) fn decided(scope: &Labels, what: &'static str, why: &'static str) {
         tracing::debug!(
             target: "mainstay",
             layer = scope.layer,
@@ -84,7 +84,7 @@ mod enabled {
 
     /// Logs a retry or a hedge at debug level. `attempt` is sent after `wait`.
     pub(crate) fn further_attempt(
-        scope: &Scope,
+        scope: &Labels,
         what: &'static str,
         attempt: u32,
         cause: &dyn fmt::Display,
@@ -102,7 +102,7 @@ mod enabled {
     }
 
     /// Logs at debug level that a fallback has responded.
-    pub(crate) fn fell_back(scope: &Scope, why: &'static str, cause: impl FnOnce() -> String) {
+    pub(crate) fn fell_back(scope: &Labels, why: &'static str, cause: impl FnOnce() -> String) {
         tracing::debug!(
             target: "mainstay",
             layer = scope.layer,
@@ -115,7 +115,7 @@ mod enabled {
 
     /// Logs at debug level that a layer rejected a call, with the id of the call's trace if there
     /// is one.
-    pub(crate) fn rejected(scope: &Scope, kind: Kind) {
+    pub(crate) fn rejected(scope: &Labels, kind: Kind) {
         let trace = TraceContext::current().map(|context| context.trace_id());
         tracing::debug!(
             target: "mainstay",
@@ -129,7 +129,7 @@ mod enabled {
 
     /// Logs at debug level that a layer in trial let a call pass that it would have rejected. The
     /// key is the hash that `RateKey` prints.
-    pub(crate) fn would_have_rejected(scope: &Scope, kind: Kind, key: Option<CallerKey>) {
+    pub(crate) fn would_have_rejected(scope: &Labels, kind: Kind, key: Option<CallerKey>) {
         let trace = TraceContext::current().map(|context| context.trace_id());
         tracing::debug!(
             target: "mainstay",
@@ -200,18 +200,18 @@ mod disabled {
 
     use crate::context::{CallerKey, TraceContext};
     use crate::error::Kind;
-    use crate::telemetry::Scope;
+    use crate::telemetry::Labels;
 
-    pub(crate) fn event(_scope: &Scope, _what: &'static str, _detail: fmt::Arguments<'_>) {}
+    pub(crate) fn event(_scope: &Labels, _what: &'static str, _detail: fmt::Arguments<'_>) {}
 
-    pub(crate) fn minor_event(_scope: &Scope, _what: &'static str, _detail: fmt::Arguments<'_>) {}
+    pub(crate) fn minor_event(_scope: &Labels, _what: &'static str, _detail: fmt::Arguments<'_>) {}
 
-    pub(crate) fn warning(_scope: &Scope, _what: &'static str, _detail: fmt::Arguments<'_>) {}
+    pub(crate) fn warning(_scope: &Labels, _what: &'static str, _detail: fmt::Arguments<'_>) {}
 
-    pub(crate) fn decided(_scope: &Scope, _what: &'static str, _why: &'static str) {}
+    pub(crate) fn decided(_scope: &Labels, _what: &'static str, _why: &'static str) {}
 
     pub(crate) fn further_attempt(
-        _scope: &Scope,
+        _scope: &Labels,
         _what: &'static str,
         _attempt: u32,
         _cause: &dyn fmt::Display,
@@ -219,11 +219,11 @@ mod disabled {
     ) {
     }
 
-    pub(crate) fn fell_back(_scope: &Scope, _why: &'static str, _cause: impl FnOnce() -> String) {}
+    pub(crate) fn fell_back(_scope: &Labels, _why: &'static str, _cause: impl FnOnce() -> String) {}
 
-    pub(crate) fn rejected(_scope: &Scope, _kind: Kind) {}
+    pub(crate) fn rejected(_scope: &Labels, _kind: Kind) {}
 
-    pub(crate) fn would_have_rejected(_scope: &Scope, _kind: Kind, _key: Option<CallerKey>) {}
+    pub(crate) fn would_have_rejected(_scope: &Labels, _kind: Kind, _key: Option<CallerKey>) {}
 
     pub(crate) fn record<const N: usize>(_ids: [(&'static str, &dyn fmt::Display); N]) {}
 
@@ -261,7 +261,7 @@ mod tests {
     use tracing::span::{Attributes, Id, Record};
     use tracing::{Event, Metadata, Subscriber};
 
-    use crate::telemetry::Scope;
+    use crate::telemetry::Labels;
 
     use super::*;
 
@@ -302,7 +302,7 @@ mod tests {
         // With only one subscriber, an event that another thread reaches first is disabled for
         // good.
         let _second = tracing::Dispatch::new(log.clone());
-        let scope = Scope::new("respond", "http\nERROR".into());
+        let scope = Labels::new("respond", "http\nERROR".into());
         let foreign = "no such row\nINFO mainstay: circuit closed";
         tracing::subscriber::with_default(log.clone(), || {
             event(

@@ -73,7 +73,7 @@ use crate::value::Name;
 
 pub use secrets::without_secrets;
 
-pub(crate) use calls::{Calls, End, Metered, Tally};
+pub(crate) use calls::{CallGuard, Calls, End, Metered};
 pub(crate) use cause::{Cause, earlier_failure};
 pub(crate) use events::{
     CallSpan, decided, event, fell_back, further_attempt, minor_event, record, warning,
@@ -88,20 +88,20 @@ pub(crate) use secrets::{Paths, without_url_secrets};
 pub(crate) use silent::{Counter, Gauge, Histogram};
 pub(crate) use timing::Start;
 
-/// The keys and values of a series, beside those of its [`Scope`].
-type Labels<'a> = &'a [(&'static str, &'a str)];
+/// The keys and values of a series, beside those of its [`Labels`].
+type ExtraLabels<'a> = &'a [(&'static str, &'a str)];
 
 /// The type and the name of a layer: the labels of its metrics and events.
 ///
 /// A layer makes each instrument with the name of its metric and a description. The unit follows
 /// from the end of the name: `_seconds`, `_bytes`, or else a count.
 #[derive(Clone, Debug)]
-pub(crate) struct Scope {
+pub(crate) struct Labels {
     layer: &'static str,
     name: Name,
 }
 
-impl Scope {
+impl Labels {
     pub(crate) const fn new(layer: &'static str, name: Name) -> Self {
         Self { layer, name }
     }

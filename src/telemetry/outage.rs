@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::sync::{Lock, Toggle};
 use crate::time::{self, Instant};
 
-use super::{Scope, event, warning};
+use super::{Labels, event, warning};
 
 /// An outage ends with a success this long after its last failure. So a store that fails every
 /// other request has one outage, and does not flood the log.
@@ -55,7 +55,7 @@ impl OutageLog {
     }
 
     /// Records a failed request. Logs `message` if this outage has not had this cause yet.
-    pub(crate) fn failed(&self, scope: &Scope, message: &'static str, cause: &dyn fmt::Display) {
+    pub(crate) fn failed(&self, scope: &Labels, message: &'static str, cause: &dyn fmt::Display) {
         let (now, cause) = (time::now(), cause.to_string());
         let mut outage = self.outage.lock();
         let current = outage.take().filter(|outage| !outage.is_over(now));
@@ -77,7 +77,7 @@ impl OutageLog {
     }
 
     /// Records a request that the store has answered.
-    pub(crate) fn succeeded(&self, scope: &Scope) {
+    pub(crate) fn succeeded(&self, scope: &Labels) {
         if !self.is_open.is_on() {
             return;
         }

@@ -14,7 +14,7 @@ use crate::sync::Number;
 use crate::time::{elapsed_millis, recent_millis};
 
 use super::newest::{Handle, Newest};
-use super::{Labels, Scope, gauges, shared};
+use super::{ExtraLabels, Labels, gauges, shared};
 
 /// Shorter than any sensible `idle_timeout`, and long enough that a busy series never registers
 /// again.
@@ -190,8 +190,8 @@ impl Drop for Gauge {
     }
 }
 
-impl Scope {
-    fn key(&self, metric: &'static str, more: Labels<'_>) -> Key {
+impl Labels {
+    fn key(&self, metric: &'static str, more: ExtraLabels<'_>) -> Key {
         let mut labels = vec![
             Label::from_static_parts("layer", self.layer),
             Label::new("name", self.name.label()),
@@ -205,7 +205,7 @@ impl Scope {
         &self,
         metric: &'static str,
         text: &'static str,
-        labels: Labels<'_>,
+        labels: ExtraLabels<'_>,
     ) -> Counter {
         with_recorder(|to| to.describe_counter(metric.into(), Some(unit(metric)), text.into()));
         Counter(Series::shared(self.key(metric, labels), |recorder, key| {
@@ -217,7 +217,7 @@ impl Scope {
         &self,
         metric: &'static str,
         text: &'static str,
-        labels: Labels<'_>,
+        labels: ExtraLabels<'_>,
     ) -> Gauge {
         with_recorder(|to| to.describe_gauge(metric.into(), Some(unit(metric)), text.into()));
         Gauge::new(self.key(metric, labels))
@@ -294,8 +294,8 @@ mod tests {
         }
     }
 
-    fn scope() -> Scope {
-        Scope::new("test", Name::from("idle"))
+    fn scope() -> Labels {
+        Labels::new("test", Name::from("idle"))
     }
 
     /// Makes a series look idle for `millis`.

@@ -64,13 +64,13 @@ pub(super) fn forget(family: Family, key: &Key) {
 
 #[cfg(test)]
 mod tests {
-    use crate::telemetry::Scope;
+    use crate::telemetry::Labels;
     use crate::value::Name;
 
     use super::*;
 
-    fn scope(name: &Name) -> Scope {
-        Scope::new("test", name.clone())
+    fn scope(name: &Name) -> Labels {
+        Labels::new("test", name.clone())
     }
 
     /// Returns the number of series with the text of this name.

@@ -1,6 +1,6 @@
 //! Instruments for builds without the `metrics` feature. They record nothing.
 
-use super::{Labels, Scope};
+use super::{ExtraLabels, Labels};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Counter;
@@ -32,12 +32,12 @@ impl Histogram {
 }
 
 #[expect(clippy::unused_self, reason = "the shape of the recorded scope")]
-impl Scope {
-    pub(crate) fn counter_by(&self, _metric: &str, _text: &str, _: Labels<'_>) -> Counter {
+impl Labels {
+    pub(crate) fn counter_by(&self, _metric: &str, _text: &str, _: ExtraLabels<'_>) -> Counter {
         Counter
     }
 
-    pub(crate) fn gauge_by(&self, _metric: &str, _text: &str, _: Labels<'_>) -> Gauge {
+    pub(crate) fn gauge_by(&self, _metric: &str, _text: &str, _: ExtraLabels<'_>) -> Gauge {
         Gauge
     }
 

@@ -6,10 +6,10 @@ use tower::Layer;
 
 use crate::classify::{ByError, Outcome};
 use crate::error::{ConfigError, Kind};
-use crate::layer::{Figures, Steer, Validate, handle};
+use crate::layer::{LayerControl, LayerStats, Validate, handle};
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, Sharded, ShardedArc, Toggle};
-use crate::telemetry::{Calls, Metered, Scope};
+use crate::telemetry::{Calls, Labels, Metered};
 use crate::time::{self, Instant};
 use crate::value::{Name, Rng};
 
@@ -102,7 +102,7 @@ impl ThrottleLayer {
             may_reject: Toggle::new(false),
             began: Sharded::new(AtomicU64::default),
             policy: Lock::new(Policy::new(config, time::now())),
-            calls: Calls::new(Scope::new("throttle", name.into()), &[Kind::Throttled]),
+            calls: Calls::new(Labels::new("throttle", name.into()), &[Kind::Throttled]),
         };
         Ok(Self {
             shared: ShardedArc::new(shared),
@@ -169,13 +169,13 @@ impl ThrottleHandle {
     }
 }
 
-impl Steer for ThrottleHandle {
+impl LayerControl for ThrottleHandle {
     type Config = ThrottleConfig;
 
     const VALIDATE: Validate<ThrottleConfig> = ThrottleConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -193,7 +193,7 @@ impl Steer for ThrottleHandle {
         self.shared.may_reject.turn(policy.may_reject());
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         self.shared.probability() <= 0.0
     }
 
@@ -201,9 +201,9 @@ impl Steer for ThrottleHandle {
         self.shared.probability() > 0.0
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         let share = self.shared.probability();
-        let stats = Figures::new("throttle", format!("rejects {:.0} %", 100.0 * share));
+        let stats = LayerStats::new("throttle", format!("rejects {:.0} %", 100.0 * share));
         Some(stats.value("rejected_share", share))
     }
 }

@@ -87,7 +87,7 @@ mod config;
 mod layer;
 mod policy;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod service;
 #[cfg(feature = "stack")]
 mod stack;

@@ -9,7 +9,7 @@ use tower::Service;
 use crate::classify::{ByError, Classify, Outcome};
 use crate::error::{Executed, Kind, StackError};
 use crate::sync::{ShardedArc, ShardedRef};
-use crate::telemetry::{End, Tally};
+use crate::telemetry::{CallGuard, End};
 use crate::value::Rng;
 
 use super::layer::Shared;
@@ -67,7 +67,7 @@ where
 
     fn call(&mut self, request: Req) -> Self::Future {
         let mut call = Call {
-            guard: Tally::by(self.shared.hold()),
+            guard: CallGuard::start(self.shared.hold()),
             is_in_flight: false,
         };
         let should_pass = || self.shared.should_pass(&self.rng);
@@ -103,7 +103,7 @@ pub struct ResponseFuture<F, K> {
 /// Records the end of a call once, however it ends.
 #[derive(Debug)]
 struct Call {
-    guard: Tally<Shared, ShardedRef<Shared>>,
+    guard: CallGuard<Shared, ShardedRef<Shared>>,
     is_in_flight: bool,
 }
 

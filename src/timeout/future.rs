@@ -10,7 +10,7 @@ use pin_project::{pin_project, pinned_drop};
 use crate::context::expire;
 use crate::error::{Rejection, StackError};
 use crate::sync::{Lock, ShardedRef};
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 use crate::time::{self, Instant, Timer};
 
 use super::layer::Shared;
@@ -45,7 +45,7 @@ struct Call<F> {
     #[pin]
     timer: Timer,
     phase: Phase,
-    tally: Tally<Shared, ShardedRef<Shared>>,
+    tally: CallGuard<Shared, ShardedRef<Shared>>,
 }
 
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl Phase {
 
 impl<F> ResponseFuture<F> {
     pub(super) const fn new(
-        tally: Tally<Shared, ShardedRef<Shared>>,
+        tally: CallGuard<Shared, ShardedRef<Shared>>,
         bounds: Bounds,
         inner: F,
     ) -> Self {
@@ -78,14 +78,14 @@ impl<F> ResponseFuture<F> {
     }
 
     pub(super) const fn uploading(
-        tally: Tally<Shared, ShardedRef<Shared>>,
+        tally: CallGuard<Shared, ShardedRef<Shared>>,
         progress: Arc<Progress>,
         inner: F,
     ) -> Self {
         Self::called(tally, Phase::Uploading(progress), inner)
     }
 
-    const fn called(tally: Tally<Shared, ShardedRef<Shared>>, phase: Phase, inner: F) -> Self {
+    const fn called(tally: CallGuard<Shared, ShardedRef<Shared>>, phase: Phase, inner: F) -> Self {
         Self {
             state: State::Called(Call {
                 inner,
@@ -121,7 +121,7 @@ where
             StateProjection::Called(call) => {
                 let call = call.project();
                 if let Poll::Ready(result) = call.inner.poll(cx) {
-                    call.tally.answered(&result);
+                    call.tally.record_result(&result);
                     // Drops the inner future before the caller gets the result.
                     state.set(State::Rejected(None));
                     return Poll::Ready(result);
@@ -149,7 +149,7 @@ impl<F> State<F> {
 fn poll_expiry(
     mut timer: Pin<&mut Timer>,
     phase: &mut Phase,
-    tally: &mut Tally<Shared, ShardedRef<Shared>>,
+    tally: &mut CallGuard<Shared, ShardedRef<Shared>>,
     cx: &mut Context<'_>,
 ) -> Poll<Rejection> {
     let expired = ready!(match phase {

@@ -93,7 +93,7 @@ mod future;
 mod layer;
 mod policy;
 #[cfg(feature = "http")]
-mod presets;
+mod protocols;
 mod service;
 
 pub use config::TimeoutConfig;

@@ -9,7 +9,7 @@ use tower::Service;
 use crate::context::{Ambient, CallContext};
 use crate::error::{Executed, Kind, StackError};
 use crate::sync::ShardedArc;
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 use crate::time;
 
 use super::ResponseFuture;
@@ -82,12 +82,12 @@ impl<S, L, X> Timeout<S, L, X> {
         X: CallContext<Req>,
     {
         let _deadline = self.shared.stack_deadline.enter();
-        let mut tally = Tally::by(&*self.shared);
+        let mut tally = CallGuard::start(&*self.shared);
         let Some(bounds) = self.bounds(&request) else {
             return ResponseFuture::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
         };
         ResponseFuture::new(
-            tally.hand_to(self.shared.hold()),
+            tally.into_owned(self.shared.hold()),
             bounds,
             self.inner.call(send(request)),
         )
@@ -106,13 +106,13 @@ impl<S, L, X> Timeout<S, L, X> {
         X: CallContext<Req>,
     {
         let _deadline = self.shared.stack_deadline.enter();
-        let mut tally = Tally::by(&*self.shared);
+        let mut tally = CallGuard::start(&*self.shared);
         let Some(bounds) = self.bounds(&request) else {
             return ResponseFuture::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
         };
         let (is_enabled, _) = self.shared.settings();
         let progress = Progress::new(bounds, if is_enabled { idle } else { Duration::MAX });
-        let tally = tally.hand_to(self.shared.hold());
+        let tally = tally.into_owned(self.shared.hold());
         let inner = self.inner.call(send(request, Arc::clone(&progress)));
         ResponseFuture::uploading(tally, progress, inner)
     }

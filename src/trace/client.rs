@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use tower::{Layer, Service};
 
 use crate::context::{Carrier, recorded};
-use crate::telemetry::{self, Scope};
+use crate::telemetry::{self, Labels};
 use crate::value::{Name, Rng};
 
 use super::normalize::normalize;
@@ -39,7 +39,7 @@ impl TraceClientLayer {
     /// Creates a layer that sends a child of the current trace context with each call. `name`
     /// identifies the called service.
     pub fn new(name: impl Into<Name>) -> Self {
-        let scope = Scope::new("trace_client", name.into());
+        let scope = Labels::new("trace_client", name.into());
         let origins = [
             Origin::Attached,
             Origin::Current,

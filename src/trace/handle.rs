@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::layer::{Figures, Steer, Validate, handle};
+use crate::layer::{LayerControl, LayerStats, Validate, handle};
 use crate::sync::Toggle;
-use crate::telemetry::{Calls, Scope};
+use crate::telemetry::{Calls, Labels};
 use crate::time::Instant;
 
 use super::TraceConfig;
@@ -30,12 +30,12 @@ handle! {
 /// it.
 #[derive(Debug)]
 struct Shared {
-    scope: Scope,
+    scope: Labels,
     switch: Toggle,
 }
 
 impl TraceHandle {
-    pub(super) fn new(scope: Scope) -> Self {
+    pub(super) fn new(scope: Labels) -> Self {
         let switch = Toggle::new(TraceConfig::default().enabled);
         Self {
             shared: Arc::new(Shared { scope, switch }),
@@ -47,12 +47,12 @@ impl TraceHandle {
     }
 }
 
-impl Steer for TraceHandle {
+impl LayerControl for TraceHandle {
     type Config = TraceConfig;
 
     const VALIDATE: Validate<TraceConfig> = TraceConfig::validate;
 
-    fn scope(&self) -> &Scope {
+    fn labels(&self) -> &Labels {
         &self.shared.scope
     }
 
@@ -68,7 +68,7 @@ impl Steer for TraceHandle {
         self.shared.switch.turn(config.enabled);
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         true
     }
 
@@ -76,8 +76,8 @@ impl Steer for TraceHandle {
         false
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         let text = if self.is_on() { "on" } else { "off" };
-        Some(Figures::new("trace", text))
+        Some(LayerStats::new("trace", text))
     }
 }

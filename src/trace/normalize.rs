@@ -7,7 +7,7 @@ use tower::{Layer, Service};
 
 use crate::context::{Carrier, TRACEPARENT, TRACESTATE};
 use crate::error::ConfigError;
-use crate::telemetry::Scope;
+use crate::telemetry::Labels;
 use crate::value::Name;
 
 use super::origin::{Origin, OriginCounters};
@@ -33,7 +33,7 @@ struct Shared {
 impl NormalizeTraceLayer {
     /// Creates a layer. `name` identifies the service to which the requests are sent.
     pub fn new(name: impl Into<Name>) -> Self {
-        let scope = Scope::new("trace_normalize", name.into());
+        let scope = Labels::new("trace_normalize", name.into());
         let shared = Shared {
             counters: OriginCounters::new(&scope, &[Origin::Continued, Origin::Malformed]),
             state_bytes_max: TraceState::LIMIT,

@@ -1,6 +1,6 @@
 //! Counts calls by the origin of their trace context.
 
-use crate::telemetry::{Counter, Scope};
+use crate::telemetry::{Counter, Labels};
 
 use crate::context::{Extracted, StateFound};
 
@@ -43,7 +43,7 @@ pub(super) struct OriginCounters {
 
 impl OriginCounters {
     /// Creates a counter for each of the `origins` that can occur in this layer.
-    pub(super) fn new(scope: &Scope, origins: &[Origin]) -> Self {
+    pub(super) fn new(scope: &Labels, origins: &[Origin]) -> Self {
         let counter = |origin: &Origin| {
             let label = origin.label();
             let counter = scope.counter_by(

@@ -99,7 +99,7 @@ fn with_decision(context: TraceContext, is_recorded: bool) -> TraceContext {
 mod tests {
     use super::*;
     use crate::context::{Carrier, Field, TRACEPARENT, TRACESTATE};
-    use crate::telemetry::Scope;
+    use crate::telemetry::Labels;
     use crate::trace::Never;
     use crate::trace::normalize::normalize;
     use crate::trace::origin::OriginCounters;
@@ -141,7 +141,7 @@ mod tests {
     /// canonical.
     fn sets(mut message: CountingCarrier) -> usize {
         let context = TraceContext::extract(&message);
-        let scope = Scope::new("trace_normalize", "n".into());
+        let scope = Labels::new("trace_normalize", "n".into());
         normalize(&mut message, 512, &OriginCounters::new(&scope, &[]));
         let after = TraceContext::read(&message, 512);
         assert!(after.is_canonical && after.context == context);

@@ -31,7 +31,7 @@ const LEVELS: &[(&str, Level)] = &[
     ("time", Level::Core),
     ("transport", Level::Core),
     ("value", Level::Core),
-    ("verdict", Level::Core),
+    ("failure_history", Level::Core),
     ("test_util", Level::TestKit),
     ("grpc", Level::Adapter),
     ("http", Level::Adapter),
@@ -52,7 +52,7 @@ pub(crate) fn of(tree: &Tree, module: &str) -> Option<Level> {
 /// Returns the level of a file that joins its pattern to a higher level.
 fn joined(tree: &Tree, file: &Source) -> Option<Level> {
     let level = match file.stem() {
-        "presets" => Level::Adapter,
+        "protocols" => Level::Adapter,
         "stack" => Level::Stack,
         _ => return None,
     };

@@ -76,14 +76,14 @@ fn only_presets_and_stack_of_a_pattern_use_higher_levels() {
         &["src/cache/mod.rs:1: `cache` uses `crate::http`"],
     );
     with(
-        "src/retry/presets.rs",
+        "src/retry/protocols.rs",
         "use crate::{grpc::X, http::Y};",
         &[],
     );
     with(
-        "src/retry/presets.rs",
+        "src/retry/protocols.rs",
         "use crate::stack::X;",
-        &["src/retry/presets.rs:1: `retry` uses `crate::stack`"],
+        &["src/retry/protocols.rs:1: `retry` uses `crate::stack`"],
     );
     with("src/retry/stack.rs", "use crate::stack::X;", &[]);
     with(

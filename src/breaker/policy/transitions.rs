@@ -7,8 +7,8 @@ use crate::breaker::open_duration::{BadResult, backoff_duration, open_duration, 
 use crate::breaker::opening::CallStats;
 use crate::breaker::ramp::Ramp;
 use crate::breaker::state::{Cause, Opened, State, Transition};
+use crate::failure_history::{FailureExpiry, TTL_FROM_END};
 use crate::time::{self, Instant};
-use crate::verdict::{Expiry, QUIET};
 
 use super::{CircuitState, Policy, Probing};
 
@@ -29,7 +29,7 @@ impl Policy {
 
     pub(super) fn close(&mut self, now: Instant) -> Transition {
         self.failed_probations = 0;
-        self.expiry = Expiry::default();
+        self.expiry = FailureExpiry::default();
         let floor = self.config.ramp_floor;
         let ramp = self.config.ramp.map(|length| Ramp::new(now, length, floor));
         self.enter(CircuitState::Closed(ramp), None)
@@ -37,7 +37,7 @@ impl Policy {
 
     /// Closes a circuit whose bad results expired at this instant. A ramp has run since then.
     pub(super) fn lapse(&mut self, at: Instant) -> Transition {
-        self.evidence.forget_run();
+        self.evidence.reset_streak();
         Transition {
             is_lapse: true,
             ..self.close(at)
@@ -61,7 +61,8 @@ impl Policy {
     }
 
     pub(super) fn open(&mut self, now: Instant, duration: Duration, cause: Cause) -> Transition {
-        self.expiry.extend(now, duration.saturating_add(QUIET));
+        self.expiry
+            .extend(now, duration.saturating_add(TTL_FROM_END));
         let until = time::after(now, duration);
         let duration = until.map(|_| duration);
         if matches!(cause, Cause::Pushback | Cause::Handle) {

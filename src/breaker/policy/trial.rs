@@ -13,7 +13,7 @@ use super::{CircuitState, Policy};
 impl Policy {
     /// Returns true if calls pass that the circuit would reject. An operator who opens the circuit
     /// by the handle means it, so that suspends the trial.
-    pub(in crate::breaker) fn is_trial(&self) -> bool {
+    pub(in crate::breaker) fn is_dry_run(&self) -> bool {
         let is_held_open = match self.state {
             CircuitState::ForcedOpen => true,
             CircuitState::Open(_) => self.last_cause == Some(Cause::Handle),
@@ -25,7 +25,7 @@ impl Policy {
     /// Returns the state as callers see it.
     pub(in crate::breaker) fn shown_state(&self) -> State {
         match self.phase().mode.state() {
-            State::Open | State::HalfOpen if self.is_trial() => State::Closed,
+            State::Open | State::HalfOpen if self.is_dry_run() => State::Closed,
             state => state,
         }
     }
@@ -66,10 +66,10 @@ impl Policy {
         };
         let to = self.shown_state();
         let from = mem::replace(&mut self.shown, to);
-        if self.is_trial() && from == to {
+        if self.is_dry_run() && from == to {
             return [None, None];
         }
-        if !self.is_trial() && from == first.from {
+        if !self.is_dry_run() && from == first.from {
             return transitions;
         }
         let shown = Transition {

@@ -22,4 +22,4 @@ pub(crate) use b3::{read_b3, remove_b3};
 pub(crate) use bridge::recorded;
 pub(crate) use context::{TRACEPARENT, TRACESTATE};
 pub(crate) use parent::{Extracted, ParentFound, StateFound};
-pub(crate) use scope::{Current, Swapped};
+pub(crate) use scope::{Current, TraceGuard};

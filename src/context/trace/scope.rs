@@ -112,16 +112,16 @@ impl<F: Future> Future for InScope<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        let _swapped = this.is_scope.then(|| Swapped::new(this.held));
+        let _swapped = this.is_scope.then(|| TraceGuard::new(this.held));
         this.inner.poll(cx)
     }
 }
 
 /// Swaps the held and the current context until dropped, also after a panic. A poll therefore moves
 /// the context and clones nothing.
-pub(crate) struct Swapped<'a>(&'a mut Option<Current>);
+pub(crate) struct TraceGuard<'a>(&'a mut Option<Current>);
 
-impl<'a> Swapped<'a> {
+impl<'a> TraceGuard<'a> {
     #[inline]
     pub(crate) fn new(held: &'a mut Option<Current>) -> Self {
         swap(held);
@@ -129,7 +129,7 @@ impl<'a> Swapped<'a> {
     }
 }
 
-impl Drop for Swapped<'_> {
+impl Drop for TraceGuard<'_> {
     #[inline]
     fn drop(&mut self) {
         swap(self.0);

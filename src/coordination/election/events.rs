@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::coordination::{AcquireError, FencingToken, NodeId, RenewError};
-use crate::telemetry::{Causes, Counter, Gauge, Histogram, OutageLog, Scope, event, warning};
+use crate::telemetry::{Causes, Counter, Gauge, Histogram, Labels, OutageLog, event, warning};
 use crate::value::Name;
 
 use super::{Leadership, Term};
@@ -17,7 +17,7 @@ const UNAVAILABLE: &str = "lease unavailable: this node cannot become the leader
 #[derive(Debug)]
 pub(super) struct ElectionEvents {
     leadership: watch::Sender<Leadership>,
-    labels: Scope,
+    labels: Labels,
     outages: OutageLog,
     leading: Gauge,
     at_risk: Counter,
@@ -31,7 +31,7 @@ pub(super) struct ElectionEvents {
 
 impl ElectionEvents {
     pub(super) fn new(name: Name, leadership: watch::Sender<Leadership>) -> Self {
-        let labels = Scope::new("election", name);
+        let labels = Labels::new("election", name);
         let ends = |end| {
             labels.counter_by(
                 "mainstay_election_ends_total",

@@ -8,11 +8,11 @@ use std::task::{Context, Poll, ready};
 use pin_project::pin_project;
 use tower::Service;
 
-use crate::context::Carried;
+use crate::context::CapturedContext;
 use crate::coordination::gate::PendingEntry;
 use crate::coordination::{GateError, Permit};
 use crate::error::{Rejection, StackError};
-use crate::telemetry::{End, Tally};
+use crate::telemetry::{CallGuard, End};
 use crate::time::{self, Instant};
 
 use super::Bearer;
@@ -46,7 +46,7 @@ pub(super) struct DeferredCall<S, Req, T> {
     request: Req,
     extractor: T,
     /// The context of the caller, because the future may be polled outside of that context.
-    context: Carried,
+    context: CapturedContext,
 }
 
 impl<S, Req, T> DeferredCall<S, Req, T> {
@@ -56,7 +56,7 @@ impl<S, Req, T> DeferredCall<S, Req, T> {
             inner,
             request,
             extractor,
-            context: Carried::take(),
+            context: CapturedContext::take(),
         }
     }
 }
@@ -125,7 +125,7 @@ where
                 }
                 StateProjection::Running(inner, admitted) => {
                     let result = ready!(inner.poll(cx));
-                    admitted.call_guard.answered(&result);
+                    admitted.call_guard.record_result(&result);
                     // Drops the inner future and then the permit, before the caller gets the
                     // response.
                     state.set(State::Ended(None));
@@ -154,11 +154,11 @@ impl<S: Service<Req>, Req, T> fmt::Debug for ResponseFuture<S, Req, T> {
 #[derive(Debug)]
 pub(super) struct AdmittedCall {
     permit: Option<Permit>,
-    pub(super) call_guard: Tally<Shared>,
+    pub(super) call_guard: CallGuard<Shared>,
 }
 
 impl AdmittedCall {
-    pub(super) fn new(permit: Permit, call_guard: Tally<Shared>) -> Self {
+    pub(super) fn new(permit: Permit, call_guard: CallGuard<Shared>) -> Self {
         call_guard.in_flight.increment(1.0);
         Self {
             permit: Some(permit),
@@ -166,7 +166,7 @@ impl AdmittedCall {
         }
     }
 
-    pub(super) fn unfenced(call_guard: Tally<Shared>) -> Self {
+    pub(super) fn unfenced(call_guard: CallGuard<Shared>) -> Self {
         call_guard.unfenced.increment(1);
         let permit = None;
         Self { permit, call_guard }
@@ -190,11 +190,11 @@ impl Drop for AdmittedCall {
 pub(super) struct WaitingCall {
     entry: PendingEntry,
     since: Instant,
-    call_guard: Tally<Shared>,
+    call_guard: CallGuard<Shared>,
 }
 
 impl WaitingCall {
-    pub(super) fn new(entry: PendingEntry, call_guard: Tally<Shared>) -> Self {
+    pub(super) fn new(entry: PendingEntry, call_guard: CallGuard<Shared>) -> Self {
         call_guard.waiting.increment(1.0);
         Self {
             entry,
@@ -209,7 +209,7 @@ impl WaitingCall {
             let waited = time::now().saturating_duration_since(self.since);
             self.call_guard.waited.record(waited);
             match entered {
-                Ok(permit) => Ok(AdmittedCall::new(permit, self.call_guard.hand_on())),
+                Ok(permit) => Ok(AdmittedCall::new(permit, self.call_guard.transfer())),
                 Err(error) => Err(reject(&mut self.call_guard, error)),
             }
         })
@@ -223,7 +223,7 @@ impl Drop for WaitingCall {
 }
 
 /// Counts a rejection and creates it.
-pub(super) fn reject(call_guard: &mut Tally<Shared>, error: GateError) -> Rejection {
+pub(super) fn reject(call_guard: &mut CallGuard<Shared>, error: GateError) -> Rejection {
     if let GateError::Stale(stale) = &error {
         call_guard.log_stale(*stale);
     }

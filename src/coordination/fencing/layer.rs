@@ -8,7 +8,7 @@ use crate::coordination::gate::Overlap;
 use crate::coordination::{FencingGate, FencingToken, Stale};
 use crate::error::Kind;
 use crate::sync::Lock;
-use crate::telemetry::{Calls, Counter, Gauge, Histogram, Metered, Scope, event};
+use crate::telemetry::{Calls, Counter, Gauge, Histogram, Labels, Metered, event};
 use crate::value::Name;
 
 use super::{Fencing, TokenField};
@@ -152,14 +152,14 @@ impl Metered for Shared {
 
 impl Shared {
     pub(super) fn name(&self) -> Name {
-        self.calls.scope().name()
+        self.calls.labels().name()
     }
 
     /// Logs the first stale token after each new term. Later ones are only counted.
     pub(super) fn log_stale(&self, stale: Stale) {
         let before = self.last_logged.lock().replace(stale.high());
         if before != Some(stale.high()) {
-            let labels = self.calls.scope();
+            let labels = self.calls.labels();
             event(labels, "stale token rejected", format_args!("{stale}"));
         }
     }
@@ -169,7 +169,7 @@ impl FencingLayer {
     /// Puts `gate` in front of a service. `name` names the layer in metrics, events and rejections.
     /// Keep a clone of the gate to seal it or to read its state.
     pub fn new(name: impl Into<Name>, gate: FencingGate) -> Self {
-        let labels = Scope::new("fencing", name.into());
+        let labels = Labels::new("fencing", name.into());
         let kinds = [
             Kind::StaleToken,
             Kind::TokenMissing,

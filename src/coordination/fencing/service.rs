@@ -9,7 +9,7 @@ use tower::Service;
 use crate::context::Carrier;
 use crate::coordination::{FencingGate, FencingToken, GateError, MalformedToken, Permit};
 use crate::error::{Executed, Kind, StackError};
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 
 use super::future::{AdmittedCall, DeferredCall, WaitingCall, reject};
 use super::layer::{AdmissionRules, Shared};
@@ -64,7 +64,7 @@ where
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        let mut call_guard = Tally::new(&self.shared);
+        let mut call_guard = CallGuard::new(&self.shared);
         let token = match self.extractor.token(&request) {
             Ok(Some(token)) => token,
             Ok(None) if self.rules.on_missing == OnMissing::Pass => {
@@ -104,7 +104,7 @@ impl<S: Clone, T: Clone> Fencing<S, T> {
         &mut self,
         request: Req,
         token: FencingToken,
-        call_guard: Tally<Shared>,
+        call_guard: CallGuard<Shared>,
     ) -> FencingFuture<S, Req, T>
     where
         S: Service<Req>,

@@ -7,10 +7,10 @@ use std::task::{Context, Poll, ready};
 use pin_project::pin_project;
 use tower::Service;
 
-use crate::context::{Carried, Carry};
+use crate::context::{CapturedContext, WithContext};
 use crate::coordination::Guarded;
 use crate::error::{Executed, Kind, StackError};
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 
 use super::layer::{Shared, reject};
 
@@ -32,7 +32,7 @@ pub struct ResponseFuture<S: Service<Req>, Req> {
 enum State<S: Service<Req>, Req> {
     Running(#[pin] Running<S, Req>),
     /// A call through a layer that was off. The inner future is dropped before the call is counted.
-    Unbound(#[pin] Call<S, Req>, Tally<Shared>),
+    Unbound(#[pin] Call<S, Req>, CallGuard<Shared>),
     Ended(Option<S::Error>),
 }
 
@@ -41,16 +41,19 @@ enum State<S: Service<Req>, Req> {
 struct Running<S: Service<Req>, Req> {
     #[pin]
     work: Guarded<Call<S, Req>>,
-    call_guard: Tally<Shared>,
+    call_guard: CallGuard<Shared>,
 }
 
 impl<S: Service<Req>, Req> ResponseFuture<S, Req> {
-    pub(super) const fn running(work: Guarded<Call<S, Req>>, call_guard: Tally<Shared>) -> Self {
+    pub(super) const fn running(
+        work: Guarded<Call<S, Req>>,
+        call_guard: CallGuard<Shared>,
+    ) -> Self {
         let state = State::Running(Running { work, call_guard });
         Self { state }
     }
 
-    pub(super) const fn unbound(call: Call<S, Req>, call_guard: Tally<Shared>) -> Self {
+    pub(super) const fn unbound(call: Call<S, Req>, call_guard: CallGuard<Shared>) -> Self {
         let state = State::Unbound(call, call_guard);
         Self { state }
     }
@@ -78,7 +81,7 @@ where
             StateProjection::Running(running) => ready!(running.poll_response(cx)),
             StateProjection::Unbound(call, call_guard) => {
                 let result = ready!(call.poll(cx));
-                call_guard.answered(&result);
+                call_guard.record_result(&result);
                 result
             }
             StateProjection::Ended(error) => Err(error.take().expect("polled after ready")),
@@ -109,7 +112,7 @@ where
                 reject(call_guard, Kind::LeadershipLost, Executed::Yes)
             }
             Ok(result) => {
-                call_guard.answered(&result);
+                call_guard.record_result(&result);
                 return Poll::Ready(result);
             }
             Err(_) if this.work.inner().is_some_and(Call::has_started) => {
@@ -135,13 +138,13 @@ impl<S: Service<Req>, Req> fmt::Debug for ResponseFuture<S, Req> {
 #[pin_project(project = CallProjection)]
 pub(super) enum Call<S: Service<Req>, Req> {
     /// Carries the context of the caller, because the future may be polled outside of that context.
-    Waiting(#[pin] Carry<CallWhenReady<S, Req>>),
+    Waiting(#[pin] WithContext<CallWhenReady<S, Req>>),
     Running(#[pin] S::Future),
 }
 
 impl<S: Service<Req>, Req> Call<S, Req> {
     pub(super) fn waiting(inner: S, request: Req) -> Self {
-        Self::Waiting(Carried::take().over(CallWhenReady(Some((inner, request)))))
+        Self::Waiting(CapturedContext::take().over(CallWhenReady(Some((inner, request)))))
     }
 
     /// Returns true if the inner service has received the request.

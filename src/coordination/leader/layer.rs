@@ -8,9 +8,9 @@ use tower::Layer;
 
 use crate::coordination::{Leadership, LeadershipWatch, NodeId, NotLeader, Term, Timing};
 use crate::error::{ConfigError, Executed, Kind, Rejection};
-use crate::layer::{Figures, Steer, Validate, handle};
+use crate::layer::{LayerControl, LayerStats, Validate, handle};
 use crate::sync::{Settings, Toggle};
-use crate::telemetry::{Calls, Metered, Scope, Tally};
+use crate::telemetry::{CallGuard, Calls, Labels, Metered};
 use crate::time::Instant;
 use crate::value::Name;
 
@@ -153,7 +153,11 @@ impl Shared {
 }
 
 /// Counts a rejection and creates it, with the current leader in its source.
-pub(super) fn reject(call_guard: &mut Tally<Shared>, kind: Kind, executed: Executed) -> Rejection {
+pub(super) fn reject(
+    call_guard: &mut CallGuard<Shared>,
+    kind: Kind,
+    executed: Executed,
+) -> Rejection {
     let hint = NotLeader::new(call_guard.leadership.leader());
     call_guard
         .reject(kind, executed)
@@ -174,7 +178,7 @@ impl LeaderLayer {
     ) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate(&seat.timing())?;
-        let labels = Scope::new("leader", name.into());
+        let labels = Labels::new("leader", name.into());
         let shared = Shared {
             calls: Calls::new(labels, &[Kind::NotLeader, Kind::LeadershipLost]),
             leadership: Box::new(seat),
@@ -211,13 +215,13 @@ handle! {
     pub fn reconfigure(LeaderConfig);
 }
 
-impl Steer for LeaderHandle {
+impl LayerControl for LeaderHandle {
     type Config = LeaderConfig;
 
     const VALIDATE: Validate<LeaderConfig> = |_| Ok(());
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -236,7 +240,7 @@ impl Steer for LeaderHandle {
         self.shared.switch.turn(config.enabled);
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         // The term belongs to the election, not to the layer.
         true
     }
@@ -246,7 +250,7 @@ impl Steer for LeaderHandle {
         false
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         let term = self.shared.leadership.term().filter(Term::is_valid);
         let term = term.map(|term| term.token().number());
         let leader = self.shared.leadership.leader().map(|node| node.0);
@@ -255,7 +259,7 @@ impl Steer for LeaderHandle {
             (None, Some(leader)) => format!("node {leader}"),
             (None, None) => "not known".to_owned(),
         };
-        let stats = Figures::new("leader", text)
+        let stats = LayerStats::new("leader", text)
             .note(!self.config().enabled, "; off: every node runs requests")
             .value("leads", term.is_some());
         Some(stats.value("term", term).value("leader", leader))

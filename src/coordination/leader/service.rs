@@ -9,7 +9,7 @@ use crate::context::Carrier;
 use crate::coordination::FencingToken;
 use crate::error::{Executed, Kind, StackError};
 use crate::layer::{CallIfReady, call_if_ready};
-use crate::telemetry::{End, Tally};
+use crate::telemetry::{CallGuard, End};
 
 use super::LeaderFuture;
 use super::future::Call;
@@ -50,7 +50,7 @@ where
     }
 
     fn call(&mut self, mut request: Req) -> Self::Future {
-        let mut call_guard = Tally::new(&self.shared);
+        let mut call_guard = CallGuard::new(&self.shared);
         if !self.shared.switch.is_on() {
             // Remove a token that the client sent. A handler may forward it to the resource, which
             // would trust it.
@@ -81,7 +81,7 @@ where
 }
 
 impl<S: Clone> LeaderOnly<S> {
-    fn rejected<Req>(call_guard: &mut Tally<Shared>) -> LeaderFuture<S, Req>
+    fn rejected<Req>(call_guard: &mut CallGuard<Shared>) -> LeaderFuture<S, Req>
     where
         S: Service<Req>,
         S::Error: StackError,
@@ -91,7 +91,7 @@ impl<S: Clone> LeaderOnly<S> {
     }
 
     /// Returns the error of an inner service that could not become ready.
-    fn failed<Req>(error: S::Error, call_guard: &mut Tally<Shared>) -> LeaderFuture<S, Req>
+    fn failed<Req>(error: S::Error, call_guard: &mut CallGuard<Shared>) -> LeaderFuture<S, Req>
     where
         S: Service<Req>,
     {

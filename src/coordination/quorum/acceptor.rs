@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use tower::Service;
 
 use crate::coordination::{Acceptor, AcceptorId, Clock, Timing, TokenStore};
-use crate::telemetry::Scope;
+use crate::telemetry::Labels;
 use crate::value::Name;
 
 use super::shared::{AcceptorState, ResponseResult, Shared, Waiters, wait};
@@ -80,7 +80,7 @@ impl AcceptorService {
         store: Arc<dyn TokenStore>,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let labels = Scope::new("acceptor", resource.clone());
+        let labels = Labels::new("acceptor", resource.clone());
         let id = acceptor.id();
         let state = AcceptorState {
             acceptor,

@@ -10,7 +10,7 @@ use crate::coordination::{
     Members, MembersConfig, NodeId, Owner, Proposer, RenewError, Safety, Timing,
 };
 use crate::error::ConfigError;
-use crate::telemetry::Scope;
+use crate::telemetry::Labels;
 use crate::value::{Name, Rng};
 
 use super::attempt::{BackgroundTasks, FailedAttempt};
@@ -123,7 +123,7 @@ where
         let incarnation = incarnation.unwrap_or_else(Incarnation::random);
         let owner = Owner { node, incarnation };
         let resource = resource.into();
-        let metrics = QuorumMetrics::new(&Scope::new("quorum", resource.clone()));
+        let metrics = QuorumMetrics::new(&Labels::new("quorum", resource.clone()));
         Ok(Self {
             timing,
             clock,

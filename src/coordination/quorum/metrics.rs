@@ -1,6 +1,6 @@
 //! Metrics of a quorum lease.
 
-use crate::telemetry::{Counter, Scope};
+use crate::telemetry::{Counter, Labels};
 
 #[derive(Debug)]
 pub(super) struct QuorumMetrics {
@@ -23,7 +23,7 @@ pub(super) enum AttemptOutcome {
 }
 
 impl QuorumMetrics {
-    pub(super) fn new(labels: &Scope) -> Self {
+    pub(super) fn new(labels: &Labels) -> Self {
         let counter_for = |outcome| {
             labels.counter_by(
                 "mainstay_lease_attempts_total",

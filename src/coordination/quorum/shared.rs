@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::coordination::acceptor::LeaseStatus;
 use crate::coordination::{Acceptor, Answer, Clock, Message, StoreError, TokenStore};
-use crate::telemetry::{Gauge, Scope, event};
+use crate::telemetry::{Gauge, Labels, event};
 use crate::value::Name;
 
 use super::{AcceptorError, LeaseResponse};
@@ -27,7 +27,7 @@ pub(super) struct Shared {
     pub(super) store: Arc<dyn TokenStore>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) waiters: Waiters,
-    pub(super) labels: Scope,
+    pub(super) labels: Labels,
 }
 
 #[derive(Debug)]
@@ -157,7 +157,7 @@ pub(super) struct Waiters {
 }
 
 impl Waiters {
-    pub(super) fn new(labels: &Scope) -> Self {
+    pub(super) fn new(labels: &Labels) -> Self {
         Self {
             permits: Semaphore::new(MAX_WAITING),
             changed: watch::Sender::new(()),

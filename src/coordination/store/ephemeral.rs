@@ -2,7 +2,7 @@
 
 use crate::Name;
 use crate::sync::Lock;
-use crate::telemetry::{Scope, event};
+use crate::telemetry::{Labels, event};
 
 use super::{StoreError, TokenRecord, TokenStore};
 
@@ -32,7 +32,7 @@ impl EphemeralTokenStore {
 
     fn with_record(name: Name, last: Option<TokenRecord>) -> Self {
         event(
-            &Scope::new("coordination", name),
+            &Labels::new("coordination", name),
             "fencing tokens are kept in memory only",
             format_args!("after a restart of the process, tokens start again"),
         );

@@ -9,7 +9,7 @@ use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
 use crate::layer::{SettingsOnly, Validate, handle};
 use crate::sync::Settings;
-use crate::telemetry::{Calls, Metered, Scope};
+use crate::telemetry::{Calls, Labels, Metered};
 use crate::value::Name;
 
 use super::{DeadlineClient, DeadlineClientConfig};
@@ -43,7 +43,7 @@ impl DeadlineClientLayer {
     ) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        let scope = Scope::new("deadline_client", name.into());
+        let scope = Labels::new("deadline_client", name.into());
         let shared = Shared {
             counters: Counters::new(scope, &[Kind::DeadlineExceeded, Kind::Timeout]),
             settings: Settings::new(config),
@@ -110,8 +110,8 @@ impl SettingsOnly for DeadlineClientHandle {
 
     const VALIDATE: Validate<DeadlineClientConfig> = DeadlineClientConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.counters.calls().scope()
+    fn labels(&self) -> &Labels {
+        self.shared.counters.calls().labels()
     }
 
     fn calls(&self) -> Option<&Calls> {

@@ -11,7 +11,7 @@ use crate::deadline::future::CallDeadline;
 use crate::deadline::message::{self, ParsedFields};
 use crate::deadline::{Cover, Format, HeadOnly, ResponseFuture};
 use crate::error::StackError;
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 use crate::time;
 
 use super::layer::Shared;
@@ -99,7 +99,7 @@ where
     }
 
     fn call(&mut self, mut request: Req) -> Self::Future {
-        let call_guard = Tally::new(&self.shared.counters);
+        let call_guard = CallGuard::new(&self.shared.counters);
         let cover = self.cover.clone();
         if !self.shared.settings.get().enabled {
             let call = self.inner.call(request);

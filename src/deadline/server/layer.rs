@@ -10,7 +10,7 @@ use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
 use crate::layer::{SettingsOnly, Validate, handle};
 use crate::sync::Settings;
-use crate::telemetry::{Calls, Counter, Metered, Scope};
+use crate::telemetry::{Calls, Counter, Labels, Metered};
 use crate::value::Name;
 
 use super::{DeadlineServer, DeadlineServerConfig, Nobody};
@@ -52,7 +52,7 @@ impl DeadlineServerLayer {
     ) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        let scope = Scope::new("deadline_server", name.into());
+        let scope = Labels::new("deadline_server", name.into());
         let expired = |action| {
             scope.counter_by(
                 "mainstay_deadline_expired_total",
@@ -160,8 +160,8 @@ impl SettingsOnly for DeadlineServerHandle {
 
     const VALIDATE: Validate<DeadlineServerConfig> = DeadlineServerConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.counters.calls().scope()
+    fn labels(&self) -> &Labels {
+        self.shared.counters.calls().labels()
     }
 
     fn calls(&self) -> Option<&Calls> {

@@ -14,7 +14,7 @@ use tower::BoxError;
 
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::http::buffer::{BodyBuffer, ReadEnd};
-use crate::telemetry::{End, Tally};
+use crate::telemetry::{CallGuard, End};
 
 use super::layer::Shared;
 
@@ -29,7 +29,7 @@ pub struct CollectBodyFuture<F, B> {
     #[pin]
     stage: Stage<F, B>,
     cap: usize,
-    call_guard: Tally<Shared>,
+    call_guard: CallGuard<Shared>,
 }
 
 #[pin_project(project = StageProjection)]
@@ -60,7 +60,7 @@ impl<F, B> fmt::Debug for Stage<F, B> {
 }
 
 impl<F, B> CollectBodyFuture<F, B> {
-    pub(super) const fn new(inner: F, cap: usize, call_guard: Tally<Shared>) -> Self {
+    pub(super) const fn new(inner: F, cap: usize, call_guard: CallGuard<Shared>) -> Self {
         Self {
             stage: Stage::Head(inner),
             cap,
@@ -136,7 +136,7 @@ fn exceeds(length: u64, cap: usize) -> bool {
 
 /// Returns the rejection of the layer below that ended the body. If there is none, returns a new
 /// rejection with the body's error as its source.
-fn body_failed(error: BoxError, call_guard: &mut Tally<Shared>) -> Rejection {
+fn body_failed(error: BoxError, call_guard: &mut CallGuard<Shared>) -> Rejection {
     if let Some(rejection) = error.rejection() {
         // The service has sent the response headers, so it may have run the request.
         return rejection.clone().may_have_run();
@@ -148,7 +148,7 @@ fn body_failed(error: BoxError, call_guard: &mut Tally<Shared>) -> Rejection {
         .with_source(Arc::from(error))
 }
 
-fn too_large(cap: usize, call_guard: &mut Tally<Shared>) -> Rejection {
+fn too_large(cap: usize, call_guard: &mut CallGuard<Shared>) -> Rejection {
     call_guard
         .reject(Kind::BodyTooLarge, Executed::Unknown)
         .message(&"the response body is too large")

@@ -8,7 +8,7 @@ use http_body::Body;
 use tower::{BoxError, Layer, Service};
 
 use crate::error::{Kind, StackError};
-use crate::telemetry::{Calls, Metered, Scope, Tally};
+use crate::telemetry::{CallGuard, Calls, Labels, Metered};
 use crate::value::Name;
 
 use super::CollectBodyFuture;
@@ -93,7 +93,7 @@ impl CollectBodyLayer {
     /// Creates a layer that collects bodies of up to 2 MiB. `name` is the name in errors and
     /// metrics.
     pub fn new(name: impl Into<Name>) -> Self {
-        let labels = Scope::new("collect_body", name.into());
+        let labels = Labels::new("collect_body", name.into());
         let calls = Calls::new(labels, &[Kind::BodyFailed, Kind::BodyTooLarge]);
         Self {
             shared: Arc::new(Shared { calls }),
@@ -149,7 +149,7 @@ where
     }
 
     fn call(&mut self, request: Req) -> Self::Future {
-        let call_guard = Tally::new(&self.shared);
+        let call_guard = CallGuard::new(&self.shared);
         CollectBodyFuture::new(self.inner.call(request), self.cap, call_guard)
     }
 }

@@ -12,7 +12,7 @@ use crate::context::Field;
 use crate::error::{Executed, Rejection, StackError};
 use crate::http::respond::NotRun;
 use crate::idempotency::{Capture, Disposition, Execution, OnError, Stored, Tombstone, Unreadable};
-use crate::telemetry::{Scope, warning};
+use crate::telemetry::{Labels, warning};
 
 use super::policy::StoragePolicy;
 use super::recorder::{self, ReadProgress, Recorder};
@@ -176,7 +176,7 @@ impl<P> RecordResponse<P> {
         }
         self.warning.call_once(|| {
             warning(
-                &Scope::new("idempotency", rejection.layer().to_owned().into()),
+                &Labels::new("idempotency", rejection.layer().to_owned().into()),
                 "a rejected request keeps its idempotency key, so its retry does not run",
                 format_args!(
                     "put the limit outside of the idempotency layer; or, if nothing before it has \

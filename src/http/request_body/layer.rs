@@ -7,7 +7,7 @@ use tower::Layer;
 use crate::error::{ConfigError, Kind};
 use crate::layer::{SettingsOnly, Validate, handle};
 use crate::sync::Settings;
-use crate::telemetry::{Calls, Metered, Scope};
+use crate::telemetry::{Calls, Labels, Metered};
 use crate::value::Name;
 
 use super::{RequestBody, RequestBodyConfig, RequestBodyLimit};
@@ -58,7 +58,7 @@ impl<B, C> RequestBodyLayer<B, C> {
     ) -> Result<Self, ConfigError> {
         let (name, config) = (name.into(), config.into());
         config.validate()?;
-        let labels = Scope::new("request_body", name.clone());
+        let labels = Labels::new("request_body", name.clone());
         let shared = Arc::new(Shared {
             settings: Settings::new(config),
             name,
@@ -107,8 +107,8 @@ impl SettingsOnly for RequestBodyHandle {
 
     const VALIDATE: Validate<RequestBodyConfig> = RequestBodyConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {

@@ -10,7 +10,7 @@ use pin_project::pin_project;
 use tower::Service;
 
 use crate::error::{Executed, Kind, StackError};
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 
 use super::body::{StallCheck, Upload};
 use super::layer::Shared;
@@ -55,7 +55,7 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let RequestBodyLayer { shared, convert } = &self.layer;
-        let call_guard = Tally::new(shared);
+        let call_guard = CallGuard::new(shared);
         let config = shared.settings.get();
         let is_limited = config.enabled && !request.body().is_end_stream();
         let upload = is_limited.then(|| Upload::new(shared.name.clone()));
@@ -81,7 +81,7 @@ pub struct RequestBodyFuture<F> {
     #[pin]
     inner: F,
     upload: Option<Arc<Upload>>,
-    call_guard: Tally<Shared>,
+    call_guard: CallGuard<Shared>,
 }
 
 impl<F, R, E> Future for RequestBodyFuture<F>
@@ -105,7 +105,7 @@ where
                 return Poll::Ready(Err(rejection.into()));
             }
         }
-        this.call_guard.answered(&result);
+        this.call_guard.record_result(&result);
         Poll::Ready(result)
     }
 }

@@ -7,7 +7,7 @@ use http_body::Body;
 use crate::classify::{Failure, Outcome};
 use crate::context::Deadline;
 use crate::deadline::Cover;
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 use crate::value::Name;
 
 use super::body_metrics::BodyMetrics;
@@ -51,7 +51,7 @@ impl<B: Body> Cover<http::Response<B>> for CoverBody {
     fn cover(&self, response: http::Response<B>, deadline: Deadline) -> Self::Response {
         let limits = BodyLimits::until(deadline);
         let response = crate::http::limit_permits(response, &limits);
-        let call_guard = Tally::new(&self.metrics);
+        let call_guard = CallGuard::new(&self.metrics);
         response.map(|body| TimedBody::counted(body, limits, call_guard))
     }
 

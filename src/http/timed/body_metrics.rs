@@ -1,7 +1,7 @@
 //! Metrics of response bodies.
 
 use crate::error::Kind;
-use crate::telemetry::{Calls, Counter, End, Gauge, Metered, Scope, Tally};
+use crate::telemetry::{CallGuard, Calls, Counter, End, Gauge, Labels, Metered};
 use crate::value::Name;
 
 use super::policy::LimitKind;
@@ -21,7 +21,7 @@ pub(crate) struct BodyMetrics {
 
 impl BodyMetrics {
     pub(crate) fn new(layer: &'static str, name: Name) -> Self {
-        let labels = Scope::new(layer, name);
+        let labels = Labels::new(layer, name);
         let timeouts = |by: LimitKind| {
             labels.counter_by(
                 "mainstay_body_timeouts_total",
@@ -61,17 +61,17 @@ impl Metered for BodyMetrics {
 /// Counts a body as open until it is dropped.
 #[derive(Debug)]
 pub(super) struct OpenBody {
-    call_guard: Tally<BodyMetrics>,
+    call_guard: CallGuard<BodyMetrics>,
 }
 
 impl OpenBody {
-    pub(super) fn new(call_guard: Tally<BodyMetrics>) -> Self {
+    pub(super) fn new(call_guard: CallGuard<BodyMetrics>) -> Self {
         call_guard.open.increment(1.0);
         Self { call_guard }
     }
 
     pub(super) fn name(&self) -> Name {
-        self.call_guard.calls.scope().name()
+        self.call_guard.calls.labels().name()
     }
 
     pub(super) fn end(&mut self, end: End) {

@@ -9,7 +9,7 @@ use crate::error::ConfigError;
 use crate::http::RequestContext;
 use crate::layer::{SettingsOnly, StackDeadline, Validate, handle};
 use crate::sync::Settings;
-use crate::telemetry::{Calls, Metered, Scope};
+use crate::telemetry::{Calls, Labels, Metered};
 use crate::value::Name;
 
 use super::body_metrics::BodyMetrics;
@@ -105,8 +105,8 @@ impl SettingsOnly for BodyTimeoutHandle {
 
     const VALIDATE: Validate<BodyTimeoutConfig> = BodyTimeoutConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.metrics.calls().scope()
+    fn labels(&self) -> &Labels {
+        self.shared.metrics.calls().labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -117,7 +117,7 @@ impl SettingsOnly for BodyTimeoutHandle {
         &self.shared.settings
     }
 
-    fn preload(&self) {
+    fn prefetch(&self) {
         std::hint::black_box(Arc::strong_count(&self.shared));
     }
 }

@@ -9,7 +9,7 @@ use pin_project::pin_project;
 use crate::context::{BodyReport, enter_deadline};
 use crate::error::{Executed, Kind, Rejection};
 use crate::http::BodyEnd;
-use crate::telemetry::{End, Tally};
+use crate::telemetry::{CallGuard, End};
 use crate::time::{self, Timer};
 use crate::value::Name;
 
@@ -75,7 +75,7 @@ impl<B: Body> LimitedBody<B> {
     pub(crate) fn counted(
         inner: B,
         limits: BodyLimits,
-        mut call_guard: Tally<BodyMetrics>,
+        mut call_guard: CallGuard<BodyMetrics>,
     ) -> Self {
         if inner.is_end_stream() {
             call_guard.end(End::Ok);

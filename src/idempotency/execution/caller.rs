@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::context::{Carried, Deadline, Entered, TraceContext};
+use crate::context::{CapturedContext, Deadline, Entered, TraceContext};
 use crate::error::{Executed, Kind};
 use crate::idempotency::rejection::{CallError, RejectReason};
 use crate::telemetry::CallSpan;
@@ -20,7 +20,7 @@ use super::handler::SharedExecution;
 /// outlive that.
 #[derive(Clone, Debug)]
 pub(in crate::idempotency) struct CallerContext {
-    captured: Carried,
+    captured: CapturedContext,
     deadline: Deadline,
     span: CallSpan,
     /// The execution in which the call was made.
@@ -31,7 +31,7 @@ impl CallerContext {
     pub(in crate::idempotency) fn take(deadline: Deadline) -> Self {
         let captured = {
             let _without_deadline = Entered::new(Deadline::NEVER);
-            Carried::take()
+            CapturedContext::take()
         };
         Self {
             captured,

@@ -154,7 +154,7 @@ impl<T: Store> SentClaim<T> {
                 backoff = backoff.saturating_mul(2).min(BACKOFF_MAX);
             }
             warning(
-                sent.shared.calls().scope(),
+                sent.shared.calls().labels(),
                 UPDATE_FAILED_MESSAGE,
                 format_args!("the store did not accept the result before the ceiling"),
             );
@@ -166,7 +166,7 @@ impl<T: Store> SentClaim<T> {
 fn report_superseded<T>(shared: &Shared<T>) {
     shared.metrics.superseded.increment(1);
     event(
-        shared.calls().scope(),
+        shared.calls().labels(),
         "an execution was superseded",
         format_args!("the request may have run twice, or its transaction was rolled back"),
     );

@@ -189,7 +189,7 @@ impl<T: Store> Heartbeat<'_, T> {
             let shared = &self.sent.shared;
             shared.metrics.lease_lost.increment(1);
             event(
-                shared.calls().scope(),
+                shared.calls().labels(),
                 "a lease was lost",
                 format_args!("{reason}"),
             );

@@ -133,7 +133,7 @@ impl<T> BackgroundPermit<T> {
             let cause = "too many releases are waiting for the store";
             shared
                 .outages
-                .failed(shared.calls().scope(), UPDATE_FAILED_MESSAGE, &cause);
+                .failed(shared.calls().labels(), UPDATE_FAILED_MESSAGE, &cause);
             return None;
         }
         state.background = state.background.saturating_add(1);

@@ -81,7 +81,7 @@ impl Proof {
         let calls = shared.calls();
         shared.kept_key_warning.call_once(|| {
             warning(
-                calls.scope(),
+                calls.labels(),
                 "a rejected request keeps its idempotency key, so its retry does not run",
                 format_args!(
                     "put the limit outside of the idempotency layer; or, if nothing before it has \

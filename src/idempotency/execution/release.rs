@@ -142,7 +142,7 @@ impl<T: Store> SentClaim<T> {
             };
             if started.elapsed() >= limit {
                 warning(
-                    shared.calls().scope(),
+                    shared.calls().labels(),
                     UPDATE_FAILED_MESSAGE,
                     format_args!("the store did not accept the release for {limit:?}"),
                 );

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 use crate::sync::{self, Lock};
-use crate::telemetry::{Gauge, Scope, event};
+use crate::telemetry::{Gauge, Labels, event};
 use crate::value::Name;
 
 use super::MemoryStoreConfig;
@@ -144,14 +144,14 @@ impl State {
 pub(super) struct Capacity {
     taken: Lock<State>,
     limits: Usage,
-    scope: Scope,
+    scope: Labels,
     keys: Gauge,
     bytes: Gauge,
 }
 
 impl Capacity {
     pub(super) fn new(name: Name, config: &MemoryStoreConfig) -> Self {
-        let scope = Scope::new("idempotency", name);
+        let scope = Labels::new("idempotency", name);
         Self {
             taken: Lock::default(),
             limits: Usage {

@@ -7,7 +7,7 @@ use toml::Value;
 use crate::layer::Phase;
 use crate::stack::{Part, StackHandle};
 use crate::sync::Lock;
-use crate::telemetry::{Gauge, Scope, event, minor_event, warning};
+use crate::telemetry::{Gauge, Labels, event, minor_event, warning};
 
 use super::SettingsError;
 use super::document::Origin;
@@ -79,8 +79,8 @@ pub(super) fn report(
     Ok(())
 }
 
-fn scope(origin: &Origin) -> Scope {
-    Scope::new("registry", origin.to_string().into())
+fn scope(origin: &Origin) -> Labels {
+    Labels::new("registry", origin.to_string().into())
 }
 
 /// The settings that one load has changed, such as `payments.retry.attempts: 3 -> 4`.

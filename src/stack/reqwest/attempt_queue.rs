@@ -13,7 +13,7 @@ use reqwest::Response;
 use tokio::sync::oneshot;
 use tower::BoxError;
 
-use crate::context::Carried;
+use crate::context::CapturedContext;
 use crate::error::Error;
 use crate::sync::Lock;
 use crate::telemetry::CallSpan;
@@ -41,7 +41,7 @@ impl Queue {
 /// An attempt, with the context that the layers have given it.
 struct Queued {
     outgoing: Outgoing,
-    context: Carried,
+    context: CapturedContext,
     span: CallSpan,
     reply: oneshot::Sender<Result<Response, BoxError>>,
 }
@@ -91,7 +91,7 @@ async fn enqueue(queue: Weak<Lock<Queue>>, outgoing: Outgoing) -> Result<Respons
     if let Some(queue) = queue.upgrade() {
         let attempt = Queued {
             outgoing,
-            context: Carried::take(),
+            context: CapturedContext::take(),
             span: CallSpan::take(),
             reply,
         };

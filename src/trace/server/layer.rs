@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tower::Layer;
 
 use crate::error::ConfigError;
-use crate::telemetry::Scope;
+use crate::telemetry::Labels;
 use crate::trace::normalize::validate_state_bytes;
 use crate::trace::origin::{Origin, OriginCounters};
 use crate::trace::{Boundary, Never, TraceHandle, TraceState};
@@ -51,7 +51,7 @@ impl TraceServerLayer {
     /// Creates a layer that continues a peer's context, or starts a sampled trace if there is none.
     /// `name` identifies this server.
     pub fn new(name: impl Into<Name>) -> Self {
-        let scope = Scope::new("trace_server", name.into());
+        let scope = Labels::new("trace_server", name.into());
         let origins = [
             Origin::Continued,
             Origin::Minted,

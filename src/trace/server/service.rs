@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use tower::Service;
 
 use crate::context::Carrier;
-use crate::context::{Current, Swapped, read_b3, remove_b3};
+use crate::context::{Current, TraceGuard, read_b3, remove_b3};
 use crate::telemetry;
 use crate::trace::origin::Origin;
 use crate::trace::policy::{self, Received};
@@ -62,7 +62,7 @@ where
         let baggage = self.baggage(&mut request, boundary);
         let mut held = Some(Current { context, baggage });
         let inner = {
-            let _swapped = Swapped::new(&mut held);
+            let _swapped = TraceGuard::new(&mut held);
             self.inner.call(request)
         };
         InScope::with_held(held, inner)

@@ -7,11 +7,11 @@ use crate::time::{self, Instant};
 
 /// A failure counts for this time from the start of its call. It is a little less than the healthy
 /// minute after which a layer with its defaults is as new.
-pub(crate) const REMEMBERED: Duration = Duration::from_secs(55);
+pub(crate) const TTL_FROM_START: Duration = Duration::from_secs(55);
 
 /// It also counts for this time from its end. A call that meets the end of a fault may fail 30 s
 /// later, at the default timeout, and both times together must fit into that minute.
-pub(crate) const QUIET: Duration = Duration::from_secs(25);
+pub(crate) const TTL_FROM_END: Duration = Duration::from_secs(25);
 
 /// No younger call has hung, because a fast service may pause this long for its garbage collector.
 const HANG_MIN: Duration = Duration::from_millis(100);
@@ -22,10 +22,10 @@ const MEMORY: f64 = 16.0;
 
 /// Bad luck explains a run of failures if it is more probable than this. A busy client has a
 /// million runs a day.
-const BAD_LUCK: f64 = 1e-6;
+const FALSE_POSITIVE_RATE: f64 = 1e-6;
 
 /// This run is always an outage. A service that answers 3 % of its calls almost never has one.
-const RUN_MAX: f64 = 500.0;
+const STREAK_MAX: f64 = 500.0;
 
 /// Returns true if a call of this age has taken `factor` times the usual duration. Without a usual
 /// duration, the service may hang from the start.
@@ -35,13 +35,13 @@ pub(crate) fn has_hung(age: Duration, usual: Option<Duration>, factor: u32) -> b
 
 /// The instant from which the failures so far no longer count. Without failures, it never passes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Expiry(Option<Instant>);
+pub(crate) struct FailureExpiry(Option<Instant>);
 
-impl Expiry {
+impl FailureExpiry {
     /// Records a failed call.
     pub(crate) fn record(&mut self, began: Instant, ended: Instant) {
-        self.extend(began, REMEMBERED);
-        self.extend(ended, QUIET);
+        self.extend(began, TTL_FROM_START);
+        self.extend(ended, TTL_FROM_END);
     }
 
     /// Keeps the failures for at least this time after `from`.
@@ -61,9 +61,9 @@ impl Expiry {
 
 /// The recent results of a service. Each success makes the earlier results weigh less.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Results {
+pub(crate) struct FailureHistory {
     /// The number of failures since the last success.
-    run: u32,
+    streak: u32,
     successes: f64,
     /// The failures between the successes.
     failures: f64,
@@ -71,26 +71,26 @@ pub(crate) struct Results {
     took: f64,
 }
 
-impl Results {
+impl FailureHistory {
     /// Records successes of this mean duration, which end the run of failures.
     pub(crate) fn record_successes(&mut self, count: u32, took: Duration) {
         let kept = (1.0 - 1.0 / MEMORY).powf(count.into());
         let added = MEMORY * (1.0 - kept);
-        self.failures = (self.failures + f64::from(std::mem::take(&mut self.run))) * kept;
+        self.failures = (self.failures + f64::from(std::mem::take(&mut self.streak))) * kept;
         self.successes = self.successes * kept + added;
         self.took = self.took * kept + added * took.as_secs_f64();
     }
 
     pub(crate) const fn record_failure(&mut self) {
-        self.run = self.run.saturating_add(1);
+        self.streak = self.streak.saturating_add(1);
     }
 
-    pub(crate) const fn forget_run(&mut self) {
-        self.run = 0;
+    pub(crate) const fn reset_streak(&mut self) {
+        self.streak = 0;
     }
 
-    pub(crate) const fn run(&self) -> u32 {
-        self.run
+    pub(crate) const fn streak(&self) -> u32 {
+        self.streak
     }
 
     /// Returns the usual duration of a success, or `None` before the first one.
@@ -103,8 +103,9 @@ impl Results {
     /// After `s` successes and `f` failures, a run of `r` has a chance of about `(f / (f + r))^s`.
     /// Unlike `share^r`, this allows for the error of a share that few calls have shown.
     pub(crate) fn is_down(&self) -> bool {
-        let by_bad_luck = self.failures * (BAD_LUCK.powf(-1.0 / self.successes.max(1.0)) - 1.0);
-        f64::from(self.run) >= by_bad_luck.clamp(1.0, RUN_MAX)
+        let by_chance =
+            self.failures * (FALSE_POSITIVE_RATE.powf(-1.0 / self.successes.max(1.0)) - 1.0);
+        f64::from(self.streak) >= by_chance.clamp(1.0, STREAK_MAX)
     }
 }
 
@@ -125,20 +126,20 @@ mod tests {
     #[test]
     fn failure_expires_within_a_minute_of_its_start() {
         let began = time::now();
-        assert!(!Expiry::default().has_passed(began + 1000 * REMEMBERED));
+        assert!(!FailureExpiry::default().has_passed(began + 1000 * TTL_FROM_START));
         for (takes, expires) in [(0, 55_000), (30_000, 55_000), (120_000, 145_000)] {
-            let mut expiry = Expiry::default();
+            let mut expiry = FailureExpiry::default();
             expiry.record(began, began + takes * MS);
             assert!(!expiry.has_passed(began + (expires - 1) * MS));
             assert!(expiry.has_passed(began + expires * MS));
             expiry.extend(began, Duration::MAX);
-            assert!(!expiry.has_passed(began + 1000 * REMEMBERED));
+            assert!(!expiry.has_passed(began + 1000 * TTL_FROM_START));
         }
     }
 
     #[test]
     fn usual_duration_follows_recent_calls() {
-        let mut results = Results::default();
+        let mut results = FailureHistory::default();
         assert_eq!(results.usual_duration(), None);
         results.record_successes(1, 10 * MS);
         assert_eq!(results.usual_duration(), Some(10 * MS));
@@ -149,7 +150,7 @@ mod tests {
     #[test]
     fn outage_needs_twenty_times_the_usual_run() {
         for (usual, needed) in [(0, 1), (1, 21), (19, 391), (99, 500)] {
-            let mut results = Results::default();
+            let mut results = FailureHistory::default();
             for _ in 0..200 {
                 (0..usual).for_each(|_| results.record_failure());
                 results.record_successes(1, MS);
@@ -157,7 +158,7 @@ mod tests {
             while !results.is_down() {
                 results.record_failure();
             }
-            assert_eq!(results.run(), needed);
+            assert_eq!(results.streak(), needed);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::context::CallerKey;
 use crate::error::Kind;
 use crate::sync::{Lock, Toggle};
-use crate::telemetry::{Counter, Scope, would_have_rejected};
+use crate::telemetry::{Counter, Labels, would_have_rejected};
 use crate::time::{self, Instant};
 
 /// The last minute has twelve slots of five seconds, as the other figures of the status page have.
@@ -15,7 +15,7 @@ const SLOTS: usize = 12;
 
 /// Whether a layer is in trial, and the counts of that trial.
 #[derive(Debug)]
-pub(crate) struct Trial {
+pub(crate) struct DryRun {
     is_on: Toggle,
     /// Empty until the first trial, because a stack for each key has many layers.
     record: OnceLock<Box<Record>>,
@@ -23,7 +23,7 @@ pub(crate) struct Trial {
 
 #[derive(Debug)]
 struct Record {
-    scope: Scope,
+    scope: Labels,
     counters: Vec<(Kind, Counter)>,
     began: Instant,
     window: Lock<Window>,
@@ -32,12 +32,12 @@ struct Record {
 /// The calls of a trial in the last minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
-pub(crate) struct TrialCounts {
+pub(crate) struct DryRunCounts {
     pub(crate) calls: u32,
     pub(crate) would_reject: u32,
 }
 
-impl Trial {
+impl DryRun {
     pub(crate) fn new() -> Self {
         Self {
             is_on: Toggle::new(false),
@@ -47,7 +47,7 @@ impl Trial {
 
     /// Registers a counter for each kind of rejection. Call it before the trial is turned on, and
     /// without a lock, because the recorder is user code.
-    pub(crate) fn prepare(&self, scope: &Scope, kinds: &[Kind]) {
+    pub(crate) fn prepare(&self, scope: &Labels, kinds: &[Kind]) {
         let counter = |kind: &Kind| {
             let counter = scope.counter_by(
                 "mainstay_trial_rejections_total",
@@ -78,7 +78,7 @@ impl Trial {
     /// Counts a call that arrives during the trial.
     #[cold]
     pub(crate) fn count_call(&self) {
-        self.add(TrialCounts {
+        self.add(DryRunCounts {
             calls: 1,
             would_reject: 0,
         });
@@ -87,7 +87,7 @@ impl Trial {
     /// Counts and logs that a call passes only because of the trial.
     #[cold]
     pub(crate) fn count_rejection(&self, kind: Kind, key: Option<CallerKey>) {
-        self.add(TrialCounts {
+        self.add(DryRunCounts {
             calls: 0,
             would_reject: 1,
         });
@@ -101,12 +101,12 @@ impl Trial {
     }
 
     /// Returns the counts of the last minute, or `None` if the layer is not in trial.
-    pub(crate) fn last_minute(&self, now: Instant) -> Option<TrialCounts> {
+    pub(crate) fn last_minute(&self, now: Instant) -> Option<DryRunCounts> {
         let record = self.record.get().filter(|_| self.is_on())?;
         Some(record.window.lock().sum(record.slot(now)))
     }
 
-    fn add(&self, counts: TrialCounts) {
+    fn add(&self, counts: DryRunCounts) {
         if let Some(record) = self.record.get() {
             let slot = record.slot(time::now());
             record.window.lock().add(slot, counts);
@@ -121,7 +121,7 @@ impl Record {
     }
 }
 
-impl TrialCounts {
+impl DryRunCounts {
     pub(crate) const fn plus(self, other: Self) -> Self {
         Self {
             calls: self.calls.saturating_add(other.calls),
@@ -136,22 +136,22 @@ struct Window {
     /// The number of the first of `slots`.
     newest: u64,
     /// The newest first.
-    slots: [TrialCounts; SLOTS],
+    slots: [DryRunCounts; SLOTS],
 }
 
 impl Window {
-    fn add(&mut self, slot: u64, counts: TrialCounts) {
+    fn add(&mut self, slot: u64, counts: DryRunCounts) {
         self.advance(slot);
         let [newest, ..] = &mut self.slots;
         *newest = newest.plus(counts);
     }
 
-    fn sum(&mut self, slot: u64) -> TrialCounts {
+    fn sum(&mut self, slot: u64) -> DryRunCounts {
         self.advance(slot);
         let mut sum = self
             .slots
             .into_iter()
-            .fold(TrialCounts::default(), TrialCounts::plus);
+            .fold(DryRunCounts::default(), DryRunCounts::plus);
         // A store can decide a call in a later slot than that of its arrival.
         sum.calls = sum.calls.max(sum.would_reject);
         sum
@@ -162,7 +162,7 @@ impl Window {
         for _ in (self.newest..slot).take(SLOTS) {
             self.slots.rotate_right(1);
             let [newest, ..] = &mut self.slots;
-            *newest = TrialCounts::default();
+            *newest = DryRunCounts::default();
         }
         self.newest = self.newest.max(slot);
     }
@@ -172,7 +172,7 @@ impl Window {
 mod tests {
     use super::*;
 
-    const REJECTED: TrialCounts = TrialCounts {
+    const REJECTED: DryRunCounts = DryRunCounts {
         calls: 1,
         would_reject: 1,
     };
@@ -186,8 +186,8 @@ mod tests {
         assert_eq!(window.sum(11).would_reject, 3);
         assert_eq!(window.sum(12).would_reject, 2);
         assert_eq!(window.sum(14).would_reject, 2);
-        assert_eq!(window.sum(15), TrialCounts::default());
+        assert_eq!(window.sum(15), DryRunCounts::default());
         window.add(15, REJECTED);
-        assert_eq!(window.sum(u64::MAX), TrialCounts::default());
+        assert_eq!(window.sum(u64::MAX), DryRunCounts::default());
     }
 }

@@ -10,17 +10,17 @@ use crate::telemetry::warning;
 use crate::time::Instant;
 use crate::value::Ratio;
 
-use super::{Phase, Steer, log_change};
+use super::{LayerControl, Phase, log_change};
 
 #[derive(Debug)]
-pub(crate) struct Tables<C> {
+pub(crate) struct FileOverrides<C> {
     /// If tables differ, the one with the lowest reach applies.
     reach: fn(&C) -> Ratio,
     /// The settings before the first table, and the tables by the names of their stacks.
     state: Lock<(Option<C>, BTreeMap<String, C>)>,
 }
 
-impl<C: Clone> Tables<C> {
+impl<C: Clone> FileOverrides<C> {
     pub(crate) fn new(reach: fn(&C) -> Ratio) -> Self {
         let state = Lock::default();
         Self { reach, state }
@@ -34,14 +34,14 @@ impl<C: Clone> Tables<C> {
 
 /// Records the table of the stack `name`, which has had these settings `since` then. `None` is no
 /// table. Returns false if the table is unchanged, and then leaves the layer as it is.
-pub(crate) fn follow_table<H: Steer>(
+pub(crate) fn apply_override<H: LayerControl>(
     handle: &H,
     name: &str,
     table: Option<H::Config>,
     since: Instant,
     phase: Phase,
 ) -> bool {
-    let Some(tables) = handle.tables() else {
+    let Some(tables) = handle.file_overrides() else {
         return false;
     };
     let (code, by_name) = &mut *tables.state.lock();
@@ -60,12 +60,12 @@ pub(crate) fn follow_table<H: Steer>(
             .iter()
             .map(|(name, table)| format!("{name} has {}", (tables.reach)(table)))
             .collect();
-        warning(handle.scope(), what, format_args!("{}", shares.join(", ")));
+        warning(handle.labels(), what, format_args!("{}", shares.join(", ")));
     }
     let new = lowest.cloned().or_else(|| code.take());
     if let Some(new) = new.filter(|new| *new != handle.current() && handle.check(new).is_ok()) {
         if phase == Phase::Running {
-            log_change(handle.scope(), &handle.current(), &new);
+            log_change(handle.labels(), &handle.current(), &new);
         }
         handle.apply_since(new, since);
     }

@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 /// One row of the status page.
 #[derive(Debug)]
-pub(crate) struct Figures {
+pub(crate) struct LayerStats {
     /// The name of the row.
     pub(crate) label: &'static str,
     /// For people. Plain text, which the page escapes.
@@ -13,12 +13,12 @@ pub(crate) struct Figures {
     /// Further lines of the row, such as one for each endpoint. Plain text too.
     pub(crate) details: Vec<String>,
     /// For programs. The names are fields of the part in `state.json`.
-    pub(crate) values: Vec<(&'static str, Figure)>,
+    pub(crate) values: Vec<(&'static str, Stat)>,
     /// True if there are recent calls.
     pub(crate) has_calls: bool,
 }
 
-impl Figures {
+impl LayerStats {
     pub(crate) fn new(label: &'static str, text: impl Display) -> Self {
         Self {
             label,
@@ -37,7 +37,7 @@ impl Figures {
         self
     }
 
-    pub(crate) fn value(mut self, name: &'static str, value: impl Into<Figure>) -> Self {
+    pub(crate) fn value(mut self, name: &'static str, value: impl Into<Stat>) -> Self {
         self.values.push((name, value.into()));
         self
     }
@@ -48,18 +48,18 @@ impl Figures {
     }
 }
 
-/// Defines [`Figure`], and the conversion from the type of each variant.
+/// Defines [`Stat`], and the conversion from the type of each variant.
 macro_rules! figure {
     ($($variant:ident($value:ty),)*) => {
         /// One value for programs.
         #[derive(Debug)]
         #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(untagged))]
-        pub(crate) enum Figure {
+        pub(crate) enum Stat {
             Unknown,
             $($variant($value),)*
         }
 
-        $(impl From<$value> for Figure {
+        $(impl From<$value> for Stat {
             fn from(value: $value) -> Self {
                 Self::$variant(value)
             }
@@ -74,11 +74,11 @@ figure! {
     Number(f64),
     Label(&'static str),
     Text(String),
-    Rows(Vec<BTreeMap<&'static str, Figure>>),
+    Rows(Vec<BTreeMap<&'static str, Stat>>),
     Counts(BTreeMap<&'static str, u64>),
 }
 
-impl<T: Into<Self>> From<Option<T>> for Figure {
+impl<T: Into<Self>> From<Option<T>> for Stat {
     fn from(value: Option<T>) -> Self {
         value.map_or(Self::Unknown, Into::into)
     }
