@@ -12,6 +12,7 @@
     doc = "[any-service.md#a-message-consumer]: crate::guide::any_service#a-message-consumer",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[balancing.md]: crate::guide::balancing",
+    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[batching.md]: crate::guide::batching",
     doc = "[benchmarks.md]: crate::guide::benchmarks",
     doc = "[breaker.md]: crate::guide::breaker",
@@ -195,6 +196,25 @@ pub mod any_service {}
 #[cfg_attr(doc, doc = include_str!("../docs/balancing.md"))]
 pub mod balancing {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[batching.md]: crate::guide::batching",
+    doc = "[clients.md]: crate::guide::clients",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[limits.md]: crate::guide::limits",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[mainstay::retry#batch-mode]: crate::guide::features"
+    ),
+    doc = "[mainstay::retry#batch-mode]: crate::retry#batch-mode",
+    doc = "[retry.md]: crate::guide::retry",
+    doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
+    doc = ""
+)]
+#[cfg_attr(doc, doc = include_str!("../docs/batch-mode.md"))]
+pub mod batch_mode {}
+
 // `tests/recipes` runs the code of this page.
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/batching.md"))]
 pub mod batching {}
@@ -218,6 +238,7 @@ pub mod benchmarks {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#the-order]: crate::guide::clients#the-order",
@@ -241,7 +262,6 @@ pub mod benchmarks {}
     doc = "[mainstay::breaker#services-that-hang]: crate::breaker#services-that-hang",
     doc = "[migrating.md#circuit-breakers]: crate::guide::migrating#circuit-breakers",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
-    doc = "[retry.md#batch-mode]: crate::guide::retry#batch-mode",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
 )]
@@ -251,6 +271,7 @@ pub mod breaker {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[limits.md]: crate::guide::limits",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
@@ -270,7 +291,6 @@ pub mod breaker {}
     ),
     doc = "[mainstay::bulkhead::SharedPermit]: crate::bulkhead::SharedPermit",
     doc = "[mainstay::context::Priority]: crate::context::Priority",
-    doc = "[retry.md#batch-mode]: crate::guide::retry#batch-mode",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
 )]
@@ -344,6 +364,7 @@ pub mod changelog {}
     doc = "",
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[balancing.md]: crate::guide::balancing",
+    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[caching.md]: crate::guide::caching",
@@ -385,7 +406,6 @@ pub mod changelog {}
     doc = "[migrating.md#reqwest-retry]: crate::guide::migrating#reqwest-retry",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#batch-mode]: crate::guide::retry#batch-mode",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[timeout.md#how-do-i]: crate::guide::timeout#how-do-i",
@@ -475,6 +495,7 @@ pub mod degradation {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
     doc = "[idempotency.md]: crate::guide::idempotency",
@@ -486,7 +507,6 @@ pub mod degradation {}
     ),
     doc = "[mainstay::retry#causes]: crate::retry#causes",
     doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
-    doc = "[retry.md#batch-mode]: crate::guide::retry#batch-mode",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
     doc = ""
@@ -671,6 +691,7 @@ pub mod limits {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md#requests-with-an-idempotency-key]: crate::guide::breaker#requests-with-an-idempotency-key",
     doc = "[breaker.md#the-textbook-breaker]: crate::guide::breaker#the-textbook-breaker",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
@@ -687,7 +708,6 @@ pub mod limits {}
     doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
-    doc = "[retry.md#batch-mode]: crate::guide::retry#batch-mode",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
     doc = "[servers.md#overload]: crate::guide::servers#overload",
@@ -769,12 +789,12 @@ pub mod releasing {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
     doc = "[idempotency.md]: crate::guide::idempotency",
-    doc = "[limits.md]: crate::guide::limits",
     cfg_attr(
         not(feature = "http"),
         doc = "[mainstay::http::ByStatus]: crate::guide::features"
@@ -785,11 +805,6 @@ pub mod releasing {}
         doc = "[mainstay::retry]: crate::guide::features"
     ),
     doc = "[mainstay::retry]: crate::retry",
-    cfg_attr(
-        not(feature = "retry"),
-        doc = "[mainstay::retry#batch-mode]: crate::guide::features"
-    ),
-    doc = "[mainstay::retry#batch-mode]: crate::retry#batch-mode",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
