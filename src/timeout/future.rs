@@ -1,20 +1,20 @@
-//! The response future of a timeout, and the progress of an upload.
+//! The response future of a timeout.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use pin_project::{pin_project, pinned_drop};
 
 use crate::context::expire;
 use crate::error::{Rejection, StackError};
-use crate::sync::{Lock, ShardedRef};
+use crate::sync::ShardedRef;
 use crate::telemetry::CallGuard;
-use crate::time::{self, Instant, Timer};
+use crate::time::{self, Timer};
 
 use super::layer::Shared;
-use super::policy::{BodyRead, Bounds, Check, EffectiveLimit, Expired, Upload};
+use super::policy::{Bounds, EffectiveLimit, Expired};
+use super::upload::{Progress, poll_upload};
 
 /// The response future of a [`Timeout`](super::Timeout).
 ///
@@ -189,84 +189,11 @@ fn poll_limit(
     Poll::Ready(limit.expire(ends, time::now()))
 }
 
-/// Checks whether a pending upload has expired. The progress is read again each time the timer
-/// fires.
-#[cold]
-fn poll_upload(
-    mut timer: Pin<&mut Timer>,
-    progress: &Progress,
-    shared: &Shared,
-    cx: &mut Context<'_>,
-) -> Poll<Expired> {
-    if progress.is_pending() {
-        ready!(timer.as_mut().poll_fired(cx));
-    } else {
-        // Increment the gauge before `check`, which marks the call as pending.
-        shared.pending.increment(1.0);
-    }
-    loop {
-        match progress.check() {
-            Check::End(expired) => return Poll::Ready(expired),
-            Check::Again(at) => timer.as_mut().arm("timeout", at),
-        }
-        ready!(timer.as_mut().poll_fired(cx));
-    }
-}
-
 #[pinned_drop]
 impl<F> PinnedDrop for Call<F> {
     fn drop(self: Pin<&mut Self>) {
         if self.phase.is_pending() {
             self.tally.pending.decrement(1.0);
         }
-    }
-}
-
-/// The progress of an upload. The request body reports it, and the response future reads it.
-///
-/// The lock is held for a few instructions, once per piece of the body.
-#[derive(Debug)]
-pub(crate) struct Progress {
-    upload: Lock<Upload>,
-}
-
-impl Progress {
-    pub(super) fn new(bounds: Bounds, idle: Duration) -> Arc<Self> {
-        let upload = Lock::new(Upload::new(bounds, idle));
-        Arc::new(Self { upload })
-    }
-
-    /// Records that the transport took a piece of the body.
-    pub(crate) fn piece(&self) {
-        self.set(BodyRead::Piece);
-    }
-
-    /// Records that the transport waits for data that the sender has not provided yet.
-    pub(crate) fn wait_for_sender(&self) {
-        let now = time::now();
-        let mut upload = self.upload.lock();
-        if !matches!(upload.read, BodyRead::WaitingForSender(_)) {
-            upload.read = BodyRead::WaitingForSender(now);
-        }
-    }
-
-    /// Records that the transport needs no more of the body.
-    pub(crate) fn end(&self) {
-        self.set(BodyRead::Finished);
-    }
-
-    fn set(&self, read: fn(Instant) -> BodyRead) {
-        let now = time::now();
-        self.upload.lock().read = read(now);
-    }
-
-    fn check(&self) -> Check {
-        let now = time::now();
-        self.upload.lock().check(now)
-    }
-
-    /// Returns true if the call has been pending.
-    fn is_pending(&self) -> bool {
-        self.upload.lock().is_pending()
     }
 }

@@ -95,9 +95,10 @@ mod policy;
 #[cfg(feature = "http")]
 mod protocols;
 mod service;
+mod upload;
 
 pub use config::TimeoutConfig;
-pub(crate) use future::Progress;
 pub use future::ResponseFuture;
 pub use layer::{TimeoutHandle, TimeoutLayer};
 pub use service::{Fixed, Limit, Timeout};
+pub(crate) use upload::Progress;

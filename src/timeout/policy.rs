@@ -4,9 +4,6 @@
 //! - I1: a call ends at its limit or its deadline, whichever is earlier. Neither is ever extended.
 //! - I2: if both end at the same instant, the deadline is the reason, because the caller has left.
 //! - I3: a limit or deadline beyond the range of the clock never ends a call.
-//! - I4: while the transport reads a request body, each piece gives the call another `idle`. The
-//!   limit applies before the first piece and after the last.
-//! - I5: if the sender of a body stalls, this does not count as a timeout of the service.
 
 use std::time::Duration;
 
@@ -17,8 +14,8 @@ use crate::time::{self, Instant};
 /// The limit and the deadline of one call.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    limit: Duration,
-    deadline: Deadline,
+    pub(super) limit: Duration,
+    pub(super) deadline: Deadline,
 }
 
 impl Bounds {
@@ -92,108 +89,6 @@ impl EffectiveLimit {
             elapsed: self.after.saturating_add(late),
             message: None,
         }
-    }
-}
-
-/// How far the transport has read the request body.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum BodyRead {
-    /// The transport has not asked for the body yet.
-    NotStarted,
-    /// The transport took a piece at this instant, and has not asked for the next.
-    Piece(Instant),
-    /// The transport has waited since this instant for the sender's next piece.
-    WaitingForSender(Instant),
-    /// The transport took the last piece, or dropped the body, at this instant.
-    Finished(Instant),
-}
-
-/// The limits and the progress of a call that uploads its request.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Upload {
-    bounds: Bounds,
-    idle: Duration,
-    /// When the call became pending.
-    began: Option<Instant>,
-    pub(super) read: BodyRead,
-}
-
-/// The resolution of tokio's timers.
-const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
-
-/// The next step for a pending call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[must_use]
-pub(super) enum Check {
-    /// Check again at this instant; `None` means no further check.
-    Again(Option<Instant>),
-    End(Expired),
-}
-
-impl Upload {
-    pub(super) const fn new(bounds: Bounds, idle: Duration) -> Self {
-        Self {
-            bounds,
-            idle,
-            began: None,
-            read: BodyRead::NotStarted,
-        }
-    }
-
-    /// Returns true if the call has been pending.
-    pub(super) const fn is_pending(&self) -> bool {
-        self.began.is_some()
-    }
-
-    /// Checks a call that is pending at `now`.
-    pub(super) fn check(&mut self, now: Instant) -> Check {
-        let began = *self.began.get_or_insert(now);
-        let (since, limit) = match self.read {
-            BodyRead::NotStarted => (began, self.bounds.limit),
-            BodyRead::Piece(at) | BodyRead::WaitingForSender(at) => (at, self.idle),
-            BodyRead::Finished(at) => (at, self.bounds.limit),
-        };
-        let (ends, deadline) = (time::after(since, limit), self.bounds.deadline.instant());
-        let first = time::sooner(ends, deadline);
-        if first.is_none_or(|first| now < first) {
-            return Check::Again(time::sooner(first, self.next_check(now)));
-        }
-        if first == deadline {
-            let limit = self.bounds.deadline.remaining(began);
-            return self.end(Kind::DeadlineExceeded, limit, began, now);
-        }
-        let kind = match self.read {
-            BodyRead::WaitingForSender(_) => Kind::BodyFailed,
-            BodyRead::NotStarted | BodyRead::Piece(_) | BodyRead::Finished(_) => Kind::Timeout,
-        };
-        self.end(kind, limit, since, now)
-    }
-
-    /// Returns when to check again, because progress of the body does not wake the call. Progress
-    /// after this check cannot end the call earlier than that.
-    fn next_check(&self, now: Instant) -> Option<Instant> {
-        match self.read {
-            BodyRead::Finished(_) => None,
-            // At least the timer resolution, because the limit of a call may be zero.
-            _ => time::after(now, self.idle.min(self.bounds.limit).max(TIMER_RESOLUTION)),
-        }
-    }
-
-    fn end(&self, kind: Kind, limit: Duration, since: Instant, now: Instant) -> Check {
-        let message: Option<&'static &'static str> = match (kind, self.read) {
-            (Kind::BodyFailed, _) => Some(&"the upload stalled, as its sender gave no more data"),
-            (Kind::Timeout, BodyRead::Piece(_)) => {
-                Some(&"the upload stalled, as the service took no more data")
-            }
-            _ => None,
-        };
-        Check::End(Expired {
-            kind,
-            executed: Executed::Unknown,
-            limit,
-            elapsed: now.saturating_duration_since(since),
-            message,
-        })
     }
 }
 
@@ -272,89 +167,6 @@ mod tests {
         assert_eq!(
             passed.expire(now + SECOND, now + SECOND).elapsed,
             Duration::ZERO
-        );
-    }
-
-    const LIMIT: Duration = Duration::from_secs(3);
-    const IDLE: Duration = Duration::from_secs(2);
-    const NEVER: Duration = Duration::MAX;
-
-    /// Returns when and why an upload without further progress ends.
-    fn end(mut upload: Upload, mut now: Instant) -> (Instant, Expired) {
-        for _ in 0..1000 {
-            match upload.check(now) {
-                Check::End(expired) => return (now, expired),
-                Check::Again(at) => now = at.expect("the upload ends"),
-            }
-        }
-        panic!("the upload never ends");
-    }
-
-    fn upload(read: BodyRead, limit: Duration, idle: Duration) -> Upload {
-        let mut upload = Upload::new(Bounds::new(limit, None), idle);
-        upload.read = read;
-        upload
-    }
-
-    #[test]
-    fn idle_limit_applies_only_during_upload_i4() {
-        let began = time::now();
-        let later = began + 60 * SECOND;
-        for (read, ends, limit) in [
-            (BodyRead::NotStarted, began + LIMIT, LIMIT),
-            (BodyRead::Piece(later), later + IDLE, IDLE),
-            (BodyRead::Finished(later), later + LIMIT, LIMIT),
-        ] {
-            let (ended, expired) = end(upload(read, LIMIT, IDLE), began);
-            assert_eq!(ended, ends, "{read:?}");
-            assert_eq!((expired.kind, expired.limit), (Kind::Timeout, limit));
-            assert_eq!(expired.elapsed, limit);
-        }
-    }
-
-    #[test]
-    fn stalled_sender_is_not_a_service_timeout_i5() {
-        let now = time::now();
-        let (ended, expired) = end(upload(BodyRead::WaitingForSender(now), LIMIT, IDLE), now);
-        assert_eq!(ended, now + IDLE);
-        assert_eq!(expired.kind, Kind::BodyFailed);
-    }
-
-    #[test]
-    fn deadline_wins_a_tie_during_upload_i2() {
-        let now = time::now();
-        for (left, kind) in [
-            (IDLE, Kind::DeadlineExceeded),
-            (IDLE + TIMER_RESOLUTION, Kind::Timeout),
-        ] {
-            let bounds = Bounds::new(LIMIT, deadline_in(now, left));
-            let mut upload = Upload::new(bounds, IDLE);
-            upload.read = BodyRead::Piece(now);
-            let (ended, expired) = end(upload, now);
-            assert_eq!((ended, expired.kind), (now + IDLE, kind));
-        }
-    }
-
-    /// Progress of the body does not wake the call. So the next check must come before the earliest
-    /// possible end.
-    #[test]
-    fn upload_is_checked_before_it_could_expire() {
-        let now = time::now();
-        let mut begun = upload(BodyRead::NotStarted, NEVER, IDLE);
-        assert_eq!(begun.check(now), Check::Again(Some(now + IDLE)));
-        let mut over = upload(BodyRead::Finished(now), NEVER, IDLE);
-        assert_eq!(
-            over.check(now),
-            Check::Again(None),
-            "no further progress is possible"
-        );
-        let mut endless = upload(BodyRead::NotStarted, NEVER, NEVER);
-        assert_eq!(endless.check(now), Check::Again(None));
-        let mut zero = upload(BodyRead::Piece(now), Duration::ZERO, IDLE);
-        assert_eq!(
-            zero.check(now),
-            Check::Again(Some(now + TIMER_RESOLUTION)),
-            "not immediately"
         );
     }
 }

@@ -1,6 +1,5 @@
 //! The timeout service, and the source of its limits.
 
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -13,7 +12,6 @@ use crate::telemetry::CallGuard;
 use crate::time;
 
 use super::ResponseFuture;
-use super::future::Progress;
 use super::layer::Shared;
 use super::policy::Bounds;
 
@@ -23,8 +21,8 @@ use super::policy::Bounds;
 // then quotes the next line, and gives no other hint at the cause.
 pub struct Timeout<S, L = Fixed, X = Ambient> /* needs S::Error: StackError (add error::layer() innermost) */
 {
-    inner: S,
-    shared: ShardedArc<Shared>,
+    pub(super) inner: S,
+    pub(super) shared: ShardedArc<Shared>,
     limits: L,
     context: X,
 }
@@ -44,7 +42,7 @@ impl<S, L, X> Timeout<S, L, X> {
 
     /// Returns the limits of a call, or `None` if the caller's deadline has passed.
     #[inline]
-    fn bounds<Req>(&self, request: &Req) -> Option<Bounds>
+    pub(super) fn bounds<Req>(&self, request: &Req) -> Option<Bounds>
     where
         L: Limit<Req>,
         X: CallContext<Req>,
@@ -63,10 +61,6 @@ impl<S, L, X> Timeout<S, L, X> {
             Duration::MAX
         };
         Some(Bounds::new(limit, deadline))
-    }
-
-    pub(crate) const fn inner_mut(&mut self) -> &mut S {
-        &mut self.inner
     }
 
     /// Calls the inner service with the request that `send` returns.
@@ -91,30 +85,6 @@ impl<S, L, X> Timeout<S, L, X> {
             bounds,
             self.inner.call(send(request)),
         )
-    }
-
-    /// Calls the inner service with an upload. Its body reports the progress.
-    pub(crate) fn upload<Req, Sent>(
-        &mut self,
-        request: Req,
-        idle: Duration,
-        send: impl FnOnce(Req, Arc<Progress>) -> Sent,
-    ) -> ResponseFuture<S::Future>
-    where
-        S: Service<Sent>,
-        L: Limit<Req>,
-        X: CallContext<Req>,
-    {
-        let _deadline = self.shared.stack_deadline.enter();
-        let mut tally = CallGuard::start(&*self.shared);
-        let Some(bounds) = self.bounds(&request) else {
-            return ResponseFuture::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
-        };
-        let (is_enabled, _) = self.shared.settings();
-        let progress = Progress::new(bounds, if is_enabled { idle } else { Duration::MAX });
-        let tally = tally.into_owned(self.shared.hold());
-        let inner = self.inner.call(send(request, Arc::clone(&progress)));
-        ResponseFuture::uploading(tally, progress, inner)
     }
 }
 
