@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use tower::Service;
 
 use crate::classify::{ByError, Classify};
-use crate::context::{Ambient, CallContext, Caller, CallerKey, Deadline};
+use crate::context::{Ambient, CallContext, Caller, CallerKey, Deadline, RouteParts};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::layer::Admission;
 use crate::sync::{ShardedArc, ShardedRef};
@@ -73,7 +73,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
             now: time::now(),
             priority: self.context.priority(&request).unwrap_or_default(),
         };
-        let method = || self.context.route_parts(&request)[2];
+        let method = || RouteParts::of(&self.context, &request).method;
         let may_upload = adaptive.is_on()
             && self.shared.shedder.is_server()
             && !matches!(method(), "GET" | "HEAD");

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::context::RouteParts;
+
 /// The number of prefixes of a route: the host, the first six path segments, and the method.
 const LEVELS: usize = 8;
 /// The table is cleared when it would exceed this number of prefixes.
@@ -27,7 +29,7 @@ struct Prefix {
 }
 
 impl Route {
-    pub(super) fn new([host, path, method]: [&str; 3]) -> Self {
+    pub(super) fn new(RouteParts { host, path, method }: RouteParts<'_>) -> Self {
         let mut segments = path.split('/').skip(1);
         let mut hash = 0x811c_9dc5_u32;
         Self(std::array::from_fn(|level| {
@@ -74,7 +76,11 @@ mod tests {
     use super::*;
 
     fn get(path: &str) -> Route {
-        Route::new(["api", path, "GET"])
+        Route::new(RouteParts {
+            host: "api",
+            path,
+            method: "GET",
+        })
     }
 
     #[test]

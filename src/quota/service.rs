@@ -4,7 +4,7 @@ use std::task::{Context, Poll};
 
 use tower::Service;
 
-use crate::context::{Ambient, CallContext, Deadline};
+use crate::context::{Ambient, CallContext, Deadline, RouteParts};
 use crate::error::{Executed, Kind, StackError};
 use crate::layer::Admission;
 use crate::time;
@@ -46,7 +46,10 @@ impl<S, E, U, R, X> Quota<S, E, U, R, X> {
             let call_guard = &mut reservation.call_guard;
             return Admission::rejected(call_guard.reject(Kind::DeadlineExceeded, Executed::No));
         }
-        let call = Call::new(estimate, Route::new(layer.context.route_parts(&request)));
+        let call = Call::new(
+            estimate,
+            Route::new(RouteParts::of(&layer.context, &request)),
+        );
         match reservation.admit(call, deadline.remaining(now), now) {
             Decision::Pass(_) => Admission::now(&mut self.inner, request, deadline, reservation),
             Decision::Wait(allowed_wait) => {
