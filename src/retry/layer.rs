@@ -15,9 +15,9 @@ use crate::telemetry::{Calls, Labels, Metered};
 use crate::time::Instant;
 use crate::value::{Name, Rng};
 
+use super::batch::Waiters;
 use super::call_settings::CallSettings;
 use super::counters::RetryCounters;
-use super::job::Waiters;
 use super::lists::RetryLists;
 use super::watch::Watcher;
 use super::{

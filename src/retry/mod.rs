@@ -276,6 +276,7 @@
 //! - When the layer wraps a service, it keeps a copy of it. Each retry calls a clone of this copy.
 
 mod backoff;
+mod batch;
 mod call_settings;
 mod config;
 mod counters;
@@ -284,7 +285,6 @@ mod factor;
 mod file;
 mod future;
 mod guard;
-mod job;
 mod layer;
 mod lists;
 #[cfg(all(test, mainstay_loom))]

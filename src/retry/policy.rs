@@ -145,13 +145,7 @@ impl RetryState {
                 return Err(Stop::Pushback);
             }
             let least = self.end_of_wait(asked, now)?;
-            // The workers of a job compete for what the service allows, so their spread must grow.
-            let (spread, backoffs) = if self.competes {
-                let spread = backoff::draw(config, self.backoffs, true, self.delay, rng);
-                (spread, self.backoffs.saturating_add(1))
-            } else {
-                (backoff::spread(config, asked, rng), 0)
-            };
+            let (spread, backoffs) = self.jitter_after_pushback(config, asked, rng);
             let at = self.end_of_wait(asked.saturating_add(spread), now);
             return Ok(Wait {
                 // If the spread would miss the deadline, retry as early as the service allows.
@@ -167,6 +161,23 @@ impl RetryState {
             delay,
             backoffs: self.backoffs.saturating_add(1),
         })
+    }
+
+    /// Returns the random time to add to the wait that the service `asked` for, and the new value
+    /// of `backoffs`.
+    fn jitter_after_pushback(
+        &self,
+        config: &RetryConfig,
+        asked: Duration,
+        rng: &Rng,
+    ) -> (Duration, u32) {
+        // The workers of a job compete for what the service allows, so their spread must grow.
+        if self.competes {
+            let spread = backoff::draw(config, self.backoffs, true, self.delay, rng);
+            (spread, self.backoffs.saturating_add(1))
+        } else {
+            (backoff::spread(config, asked, rng), 0)
+        }
     }
 
     pub(super) fn end_of_wait(&self, wait: Duration, now: Instant) -> Result<Instant, Stop> {

@@ -20,7 +20,6 @@ use crate::time::{self, Instant, Timer};
 
 use super::Stop;
 use super::guard::RetryGuard;
-use super::job::can_wait_for;
 use super::policy::{ReplaySafety, RetryDecision, RetryState};
 
 /// The result of one attempt.
@@ -143,13 +142,8 @@ where
     fn on_ignored(&mut self, result: &mut AttemptResult<S, Req>) -> Option<Timer> {
         let rejection = result.as_ref().err().and_then(StackError::rejection);
         let has_copy = self.copy.is_some();
-        let next = self.guard.as_job(|job, layer| {
-            let rejection = rejection.filter(|each| can_wait_for(each))?;
-            let wait = has_copy
-                .then(|| job.wait_for_admission(layer, &self.state, rejection, time::now()));
-            wait.or(Some(Err(Stop::NotReplayable)))
-        });
-        match next.unwrap_or(Err(Stop::NotTransient)) {
+        let batch_mode = self.guard.batch_mode();
+        match batch_mode.wait_for_admission(&self.state, rejection, has_copy) {
             Ok(at) => Some(Timer::at("retry", at)),
             Err(stop) => {
                 self.guard.settle(Outcome::Ignored);
@@ -185,10 +179,8 @@ where
                 return Some(Timer::armed("retry", (at > now).then_some(at)));
             }
         };
-        let pause = self
-            .guard
-            .as_job(|job, layer| job.pause(layer, &self.state, (stop, failure), now));
-        if let Some(until) = pause {
+        let batch_mode = self.guard.batch_mode();
+        if let Some(until) = batch_mode.pause(&self.state, stop, failure, now) {
             return Some(Timer::armed("retry", (until > now).then_some(until)));
         }
         self.stop(stop, result);
@@ -261,12 +253,12 @@ where
                 // block them.
                 ready!(coop::poll_proceed(cx)).made_progress();
             }
-            let check = self.guard.as_job(|job, layer| {
-                job.wait_for_service(layer, &self.state, delayed_until, time::now())
-            });
+            // Only batch mode extends the wait. Otherwise this loop runs once.
+            let batch_mode = self.guard.batch_mode();
+            let check = batch_mode.wait_for_service(&self.state, delayed_until);
             wait.timer.as_mut().arm("retry", check);
             if !wait.timer.is_armed() {
-                if let Some(stop) = self.guard.as_job(|job, _| job.ends_with) {
+                if let Some(stop) = self.guard.batch_mode().stop_after_pause() {
                     return Poll::Ready(Err(self.give_up(stop, wait.last.take())));
                 }
                 *wait.phase = Phase::Readying(Some(self.guard.shared().spare()));

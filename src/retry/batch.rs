@@ -40,6 +40,13 @@ const CHECKS_MAX: u8 = 80;
 /// gRPC's counterpart of a 503. Its classifier does not mark it as an overload.
 const UNAVAILABLE: u16 = 14;
 
+/// The steps that batch mode adds to a call. Outside batch mode, they do nothing.
+pub(super) struct BatchMode<'a, S> {
+    /// `None` outside batch mode.
+    job: Option<&'a mut Job>,
+    layer: &'a Shared<S>,
+}
+
 /// The state of one call of a job.
 #[derive(Debug, Default)]
 pub(super) struct Job {
@@ -48,7 +55,7 @@ pub(super) struct Job {
     /// True if the call counts toward `max_waiting`.
     is_waiting: bool,
     /// `Some` if the call is not retried, and waits only to pause its worker.
-    pub(super) ends_with: Option<Stop>,
+    ends_with: Option<Stop>,
 }
 
 /// State that the calls of one layer share.
@@ -67,83 +74,142 @@ struct Counts {
     expiry: FailureExpiry,
 }
 
-impl Job {
-    /// Records a transient failure. Without room to wait, the call is retried as any other.
-    pub(super) fn fail<S>(&mut self, layer: &Shared<S>, call: &RetryState, now: Instant) {
-        let is_first = call.attempt().number() == 1;
-        layer.waiters().record_failure(is_first, now);
-        self.checks = 0;
-        self.join(layer);
+impl<'a, S> BatchMode<'a, S> {
+    #[inline]
+    pub(super) const fn new(job: &'a mut Option<Job>, layer: &'a Shared<S>) -> Self {
+        Self {
+            job: job.as_mut(),
+            layer,
+        }
     }
 
-    /// Returns when the call sends the same attempt again, after a layer rejected it at `now`.
-    pub(super) fn wait_for_admission<S>(
-        &mut self,
-        layer: &Shared<S>,
+    /// Records the start of the call.
+    #[inline]
+    pub(super) fn record_call(self) {
+        if self.job.is_some() {
+            self.layer.waiters().record_call();
+        }
+    }
+
+    /// Records a successful attempt, which ends an outage.
+    #[inline]
+    pub(super) fn record_success(self) {
+        if self.job.is_some() {
+            self.layer.waiters().record_success();
+        }
+    }
+
+    /// Records a transient failure. Without room to wait, the call is retried as any other.
+    pub(super) fn record_failure(self, call: &RetryState, failure: Failure, now: Instant) {
+        let Some(job) = self.job.filter(|_| failure.is_transient()) else {
+            return;
+        };
+        let is_first = call.attempt().number() == 1;
+        self.layer.waiters().record_failure(is_first, now);
+        job.checks = 0;
+        job.join(self.layer);
+    }
+
+    /// Returns true if a retry needs no permission. The default budget does not apply in batch
+    /// mode, but a budget that the user has set does.
+    pub(super) fn is_exempt_from_budget(self) -> bool {
+        self.job.is_some() && !self.layer.is_budget_set()
+    }
+
+    /// Returns when to send the same attempt again after an inner layer has rejected it, or why the
+    /// call ends. Outside batch mode, the call always ends.
+    pub(super) fn wait_for_admission(
+        self,
         call: &RetryState,
-        rejection: &Rejection,
-        now: Instant,
+        rejection: Option<&Rejection>,
+        has_copy: bool,
     ) -> Result<Instant, Stop> {
+        let job = self.job.ok_or(Stop::NotTransient)?;
+        let rejection = rejection
+            .filter(|each| can_wait_for(each))
+            .ok_or(Stop::NotTransient)?;
+        if !has_copy {
+            return Err(Stop::NotReplayable);
+        }
+        let now = time::now();
         let asked = rejection.retry_after().unwrap_or_default();
-        if asked > *layer.settings().get().max_delay {
+        if asked > *self.layer.settings().get().max_delay {
             return Err(Stop::Pushback);
         }
         let at = match call.end_of_wait(asked, now) {
-            Ok(least) => self.next_check(layer, call, least),
+            Ok(least) => job.next_check(self.layer, call, least),
             // The call uses up its time. If it ended now, so would the next item, and the next.
             Err(stop) => call.end().filter(|end| now < *end).ok_or(stop)?,
         };
-        self.join(layer).then_some(at).ok_or(Stop::NotTransient)
+        job.join(self.layer).then_some(at).ok_or(Stop::NotTransient)
     }
 
     /// Delays the end of a call that cannot be sent again. Its worker would otherwise send the next
     /// item into the same outage or rate limit, and lose that too.
-    pub(super) fn pause<S>(
-        &mut self,
-        layer: &Shared<S>,
+    pub(super) fn pause(
+        self,
         call: &RetryState,
-        (stop, failure): (Stop, Failure),
+        stop: Stop,
+        failure: Failure,
         now: Instant,
     ) -> Option<Instant> {
+        let job = self.job?;
         let is_final = is_final_overload(failure)
             || matches!(
                 stop,
                 Stop::NotSafe | Stop::NotReplayable | Stop::NotTransient
             );
-        if !(self.is_waiting && is_final) {
+        if !(job.is_waiting && is_final) {
             return None;
         }
-        self.ends_with = Some(stop);
+        job.ends_with = Some(stop);
         let asked = match failure.requested_pushback() {
-            Pushback::After(asked) if asked <= *layer.settings().get().max_delay => asked,
+            Pushback::After(asked) if asked <= *self.layer.settings().get().max_delay => asked,
             _ => Duration::ZERO,
         };
         time::after(now, asked.min(spare_time(call, now)))
     }
 
+    /// Returns why the call ends after its wait, if that wait is a [pause](Self::pause).
+    pub(super) fn stop_after_pause(self) -> Option<Stop> {
+        self.job?.ends_with
+    }
+
     /// Returns when to check again if an outage delays the call. `until` holds the end of that
     /// delay between the checks.
-    pub(super) fn wait_for_service<S>(
-        &mut self,
-        layer: &Shared<S>,
+    pub(super) fn wait_for_service(
+        self,
         call: &RetryState,
         until: &mut Option<Instant>,
-        now: Instant,
     ) -> Option<Instant> {
-        let (max_delay, is_ending) = (*layer.settings().get().max_delay, self.ends_with.is_some());
+        let job = self.job?;
+        let layer = self.layer;
+        let now = time::now();
+        let max_delay = *layer.settings().get().max_delay;
+        let is_ending = job.ends_with.is_some();
         // The first retry is not delayed: it ends a short failure, or follows a rate limit's reset.
-        if !self.is_waiting || (call.attempt().number() == 2 && !is_ending) {
+        if !job.is_waiting || (call.attempt().number() == 2 && !is_ending) {
             return None;
         }
         // A single call needs no delay if it has a backoff.
         let others = layer.waiters().others_in_outage(max_delay, now)?;
         let longest = DELAY_PER_WAITER.saturating_mul(others.max(is_ending.into()));
         let until = *until.get_or_insert_with(|| at_most(longest, layer, call, now));
-        (now < until).then(|| self.next_check(layer, call, now).min(until))
+        (now < until).then(|| job.next_check(layer, call, now).min(until))
     }
 
+    /// Records that the call sends its next attempt or ends.
+    #[inline]
+    pub(super) fn stop_waiting(self) {
+        if let Some(job) = self.job {
+            job.leave(self.layer);
+        }
+    }
+}
+
+impl Job {
     /// Stops counting the call as waiting.
-    pub(super) fn leave<S>(&mut self, layer: &Shared<S>) {
+    fn leave<S>(&mut self, layer: &Shared<S>) {
         if mem::take(&mut self.is_waiting) {
             let now = time::now();
             let mut counts = layer.waiters().counts.lock();
@@ -179,7 +245,7 @@ impl Waiters {
 
     /// Records the start of a call.
     #[inline]
-    pub(super) fn record_call(&self) {
+    fn record_call(&self) {
         if self.has_failures.is_on() {
             let now = time::now();
             let mut counts = self.counts.lock();
@@ -190,7 +256,7 @@ impl Waiters {
     }
 
     #[inline]
-    pub(super) fn record_success(&self) {
+    fn record_success(&self) {
         if self.has_failures.is_on() {
             self.forget_failures(&mut self.counts.lock());
         }
@@ -224,7 +290,7 @@ impl Waiters {
 }
 
 /// Returns true if the request did not run, and the layer that rejected it may admit it later.
-pub(super) fn can_wait_for(rejection: &Rejection) -> bool {
+fn can_wait_for(rejection: &Rejection) -> bool {
     rejection.kind().entry().class == Class::Temporary && rejection.executed() == Executed::No
 }
 
