@@ -122,7 +122,7 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         if UploadBody::is_short(request.body()) {
             self.timeout
-                .call_as(request, |request| request.map(UploadBody::untracked))
+                .call_mapped(request, |request| request.map(UploadBody::untracked))
         } else {
             let idle = self.idle;
             self.timeout.upload(request, idle, |request, progress| {
@@ -232,7 +232,7 @@ impl<B: Body> Body for UploadBody<B> {
         if this.rest.is_empty() && this.inner.is_end_stream() {
             *this.upload = None;
         } else if let (Some(upload), false) = (this.upload, chunk.is_empty()) {
-            upload.0.piece();
+            upload.0.record_chunk();
         }
         Poll::Ready(Some(Ok(Frame::data(chunk))))
     }

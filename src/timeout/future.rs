@@ -30,7 +30,7 @@ pub struct ResponseFuture<F> {
 #[pin_project(project = StateProjection)]
 #[derive(Debug)]
 enum State<F> {
-    Called(#[pin] Call<F>),
+    Called(#[pin] RunningCall<F>),
     Rejected(Option<Rejection>),
 }
 
@@ -38,14 +38,14 @@ enum State<F> {
 /// gone.
 #[pin_project(PinnedDrop)]
 #[derive(Debug)]
-struct Call<F> {
+struct RunningCall<F> {
     #[pin]
     inner: F,
     /// Armed at the first pending poll.
     #[pin]
     timer: Timer,
     phase: Phase,
-    tally: CallGuard<Shared, ShardedRef<Shared>>,
+    call_guard: CallGuard<Shared, ShardedRef<Shared>>,
 }
 
 #[derive(Debug)]
@@ -70,28 +70,32 @@ impl Phase {
 
 impl<F> ResponseFuture<F> {
     pub(super) const fn new(
-        tally: CallGuard<Shared, ShardedRef<Shared>>,
+        call_guard: CallGuard<Shared, ShardedRef<Shared>>,
         bounds: Bounds,
         inner: F,
     ) -> Self {
-        Self::called(tally, Phase::Unpolled(bounds), inner)
+        Self::called(call_guard, Phase::Unpolled(bounds), inner)
     }
 
     pub(super) const fn uploading(
-        tally: CallGuard<Shared, ShardedRef<Shared>>,
+        call_guard: CallGuard<Shared, ShardedRef<Shared>>,
         progress: Arc<Progress>,
         inner: F,
     ) -> Self {
-        Self::called(tally, Phase::Uploading(progress), inner)
+        Self::called(call_guard, Phase::Uploading(progress), inner)
     }
 
-    const fn called(tally: CallGuard<Shared, ShardedRef<Shared>>, phase: Phase, inner: F) -> Self {
+    const fn called(
+        call_guard: CallGuard<Shared, ShardedRef<Shared>>,
+        phase: Phase,
+        inner: F,
+    ) -> Self {
         Self {
-            state: State::Called(Call {
+            state: State::Called(RunningCall {
                 inner,
                 timer: Timer::unarmed(),
                 phase,
-                tally,
+                call_guard,
             }),
         }
     }
@@ -121,12 +125,12 @@ where
             StateProjection::Called(call) => {
                 let call = call.project();
                 if let Poll::Ready(result) = call.inner.poll(cx) {
-                    call.tally.record_result(&result);
+                    call.call_guard.record_result(&result);
                     // Drops the inner future before the caller gets the result.
                     state.set(State::Rejected(None));
                     return Poll::Ready(result);
                 }
-                ready!(poll_expiry(call.timer, call.phase, call.tally, cx))
+                ready!(poll_expiry(call.timer, call.phase, call.call_guard, cx))
             }
             StateProjection::Rejected(rejection) => rejection.take().expect("polled after ready"),
         };
@@ -149,7 +153,7 @@ impl<F> State<F> {
 fn poll_expiry(
     mut timer: Pin<&mut Timer>,
     phase: &mut Phase,
-    tally: &mut CallGuard<Shared, ShardedRef<Shared>>,
+    call_guard: &mut CallGuard<Shared, ShardedRef<Shared>>,
     cx: &mut Context<'_>,
 ) -> Poll<Rejection> {
     let expired = ready!(match phase {
@@ -159,14 +163,14 @@ fn poll_expiry(
             // Arm the timer before the call counts as pending: without a tokio runtime, this
             // panics.
             timer.as_mut().arm("timeout", limit.ends(now));
-            tally.pending.increment(1.0);
+            call_guard.pending.increment(1.0);
             *phase = Phase::Pending(limit);
             poll_limit(timer, limit, cx)
         }
         Phase::Pending(limit) => poll_limit(timer, *limit, cx),
-        Phase::Uploading(progress) => poll_upload(timer, progress, tally, cx),
+        Phase::Uploading(progress) => poll_upload(timer, progress, call_guard, cx),
     });
-    let rejection = tally
+    let rejection = call_guard
         .reject(expired.kind, expired.executed)
         .with_limit(expired.limit, expired.elapsed);
     Poll::Ready(match expired.message {
@@ -190,10 +194,10 @@ fn poll_limit(
 }
 
 #[pinned_drop]
-impl<F> PinnedDrop for Call<F> {
+impl<F> PinnedDrop for RunningCall<F> {
     fn drop(self: Pin<&mut Self>) {
         if self.phase.is_pending() {
-            self.tally.pending.decrement(1.0);
+            self.call_guard.pending.decrement(1.0);
         }
     }
 }

@@ -65,7 +65,7 @@ impl<S, L, X> Timeout<S, L, X> {
 
     /// Calls the inner service with the request that `send` returns.
     #[inline]
-    pub(crate) fn call_as<Req, Sent>(
+    pub(crate) fn call_mapped<Req, Sent>(
         &mut self,
         request: Req,
         send: impl FnOnce(Req) -> Sent,
@@ -76,12 +76,14 @@ impl<S, L, X> Timeout<S, L, X> {
         X: CallContext<Req>,
     {
         let _deadline = self.shared.stack_deadline.enter();
-        let mut tally = CallGuard::start(&*self.shared);
+        let mut call_guard = CallGuard::start(&*self.shared);
         let Some(bounds) = self.bounds(&request) else {
-            return ResponseFuture::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
+            return ResponseFuture::rejected(
+                call_guard.reject(Kind::DeadlineExceeded, Executed::No),
+            );
         };
         ResponseFuture::new(
-            tally.into_owned(self.shared.hold()),
+            call_guard.into_owned(self.shared.hold()),
             bounds,
             self.inner.call(send(request)),
         )
@@ -106,7 +108,7 @@ where
 
     #[inline]
     fn call(&mut self, request: Req) -> Self::Future {
-        self.call_as(request, |request| request)
+        self.call_mapped(request, |request| request)
     }
 }
 

@@ -44,15 +44,17 @@ impl<S, L, X> Timeout<S, L, X> {
         X: CallContext<Req>,
     {
         let _deadline = self.shared.stack_deadline.enter();
-        let mut tally = CallGuard::start(&*self.shared);
+        let mut call_guard = CallGuard::start(&*self.shared);
         let Some(bounds) = self.bounds(&request) else {
-            return ResponseFuture::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
+            return ResponseFuture::rejected(
+                call_guard.reject(Kind::DeadlineExceeded, Executed::No),
+            );
         };
         let (is_enabled, _) = self.shared.settings();
         let progress = Progress::new(bounds, if is_enabled { idle } else { Duration::MAX });
-        let tally = tally.into_owned(self.shared.hold());
+        let call_guard = call_guard.into_owned(self.shared.hold());
         let inner = self.inner.call(send(request, Arc::clone(&progress)));
-        ResponseFuture::uploading(tally, progress, inner)
+        ResponseFuture::uploading(call_guard, progress, inner)
     }
 }
 
@@ -71,8 +73,8 @@ impl Progress {
     }
 
     /// Records that the transport took a piece of the body.
-    pub(crate) fn piece(&self) {
-        self.set(BodyRead::Piece);
+    pub(crate) fn record_chunk(&self) {
+        self.set(BodyRead::Chunk);
     }
 
     /// Records that the transport waits for data that the sender has not provided yet.
@@ -135,7 +137,7 @@ enum BodyRead {
     /// The transport has not asked for the body yet.
     NotStarted,
     /// The transport took a piece at this instant, and has not asked for the next.
-    Piece(Instant),
+    Chunk(Instant),
     /// The transport has waited since this instant for the sender's next piece.
     WaitingForSender(Instant),
     /// The transport took the last piece, or dropped the body, at this instant.
@@ -184,7 +186,7 @@ impl Upload {
         let began = *self.began.get_or_insert(now);
         let (since, limit) = match self.read {
             BodyRead::NotStarted => (began, self.bounds.limit),
-            BodyRead::Piece(at) | BodyRead::WaitingForSender(at) => (at, self.idle),
+            BodyRead::Chunk(at) | BodyRead::WaitingForSender(at) => (at, self.idle),
             BodyRead::Finished(at) => (at, self.bounds.limit),
         };
         let (ends, deadline) = (time::after(since, limit), self.bounds.deadline.instant());
@@ -198,7 +200,7 @@ impl Upload {
         }
         let kind = match self.read {
             BodyRead::WaitingForSender(_) => Kind::BodyFailed,
-            BodyRead::NotStarted | BodyRead::Piece(_) | BodyRead::Finished(_) => Kind::Timeout,
+            BodyRead::NotStarted | BodyRead::Chunk(_) | BodyRead::Finished(_) => Kind::Timeout,
         };
         self.end(kind, limit, since, now)
     }
@@ -216,7 +218,7 @@ impl Upload {
     fn end(&self, kind: Kind, limit: Duration, since: Instant, now: Instant) -> Check {
         let message: Option<&'static &'static str> = match (kind, self.read) {
             (Kind::BodyFailed, _) => Some(&"the upload stalled, as its sender gave no more data"),
-            (Kind::Timeout, BodyRead::Piece(_)) => {
+            (Kind::Timeout, BodyRead::Chunk(_)) => {
                 Some(&"the upload stalled, as the service took no more data")
             }
             _ => None,
@@ -246,7 +248,7 @@ mod tests {
     }
 
     /// Returns when and why an upload without further progress ends.
-    fn end(mut upload: Upload, mut now: Instant) -> (Instant, Expired) {
+    fn run_to_timeout(mut upload: Upload, mut now: Instant) -> (Instant, Expired) {
         for _ in 0..1000 {
             match upload.check(now) {
                 Check::End(expired) => return (now, expired),
@@ -268,10 +270,10 @@ mod tests {
         let later = began + 60 * SECOND;
         for (read, ends, limit) in [
             (BodyRead::NotStarted, began + LIMIT, LIMIT),
-            (BodyRead::Piece(later), later + IDLE, IDLE),
+            (BodyRead::Chunk(later), later + IDLE, IDLE),
             (BodyRead::Finished(later), later + LIMIT, LIMIT),
         ] {
-            let (ended, expired) = end(upload(read, LIMIT, IDLE), began);
+            let (ended, expired) = run_to_timeout(upload(read, LIMIT, IDLE), began);
             assert_eq!(ended, ends, "{read:?}");
             assert_eq!((expired.kind, expired.limit), (Kind::Timeout, limit));
             assert_eq!(expired.elapsed, limit);
@@ -281,7 +283,8 @@ mod tests {
     #[test]
     fn stalled_sender_is_not_a_service_timeout_i5() {
         let now = time::now();
-        let (ended, expired) = end(upload(BodyRead::WaitingForSender(now), LIMIT, IDLE), now);
+        let (ended, expired) =
+            run_to_timeout(upload(BodyRead::WaitingForSender(now), LIMIT, IDLE), now);
         assert_eq!(ended, now + IDLE);
         assert_eq!(expired.kind, Kind::BodyFailed);
     }
@@ -295,8 +298,8 @@ mod tests {
         ] {
             let bounds = Bounds::new(LIMIT, deadline_in(now, left));
             let mut upload = Upload::new(bounds, IDLE);
-            upload.read = BodyRead::Piece(now);
-            let (ended, expired) = end(upload, now);
+            upload.read = BodyRead::Chunk(now);
+            let (ended, expired) = run_to_timeout(upload, now);
             assert_eq!((ended, expired.kind), (now + IDLE, kind));
         }
     }
@@ -306,17 +309,17 @@ mod tests {
     #[test]
     fn upload_is_checked_before_it_could_expire() {
         let now = time::now();
-        let mut begun = upload(BodyRead::NotStarted, NEVER, IDLE);
-        assert_eq!(begun.check(now), Check::Again(Some(now + IDLE)));
-        let mut over = upload(BodyRead::Finished(now), NEVER, IDLE);
+        let mut not_started = upload(BodyRead::NotStarted, NEVER, IDLE);
+        assert_eq!(not_started.check(now), Check::Again(Some(now + IDLE)));
+        let mut finished = upload(BodyRead::Finished(now), NEVER, IDLE);
         assert_eq!(
-            over.check(now),
+            finished.check(now),
             Check::Again(None),
             "no further progress is possible"
         );
         let mut endless = upload(BodyRead::NotStarted, NEVER, NEVER);
         assert_eq!(endless.check(now), Check::Again(None));
-        let mut zero = upload(BodyRead::Piece(now), Duration::ZERO, IDLE);
+        let mut zero = upload(BodyRead::Chunk(now), Duration::ZERO, IDLE);
         assert_eq!(
             zero.check(now),
             Check::Again(Some(now + TIMER_RESOLUTION)),
