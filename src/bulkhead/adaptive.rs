@@ -16,12 +16,12 @@ use super::semaphore::Semaphore;
 
 /// The time for which response bodies may hold all permits before the limit is doubled. No call is
 /// measured then, so nothing else would raise it.
-const STALL: Duration = Duration::from_secs(1);
+const STALL_TIME: Duration = Duration::from_secs(1);
 
 /// The adaptive limit of a layer. Its lock is never held while that of the semaphore is taken.
 #[derive(Debug)]
 pub(super) struct Adaptive {
-    switch: Toggle,
+    enabled: Toggle,
     origin: Instant,
     state: Lock<State>,
     gauge: Gauge,
@@ -41,7 +41,7 @@ struct State {
 impl Adaptive {
     pub(super) fn new(gauge: Gauge) -> Self {
         Self {
-            switch: Toggle::new(false),
+            enabled: Toggle::new(false),
             origin: time::now(),
             state: Lock::default(),
             gauge,
@@ -54,7 +54,7 @@ impl Adaptive {
         semaphore.adapt(|config| {
             let mut state = self.state.lock();
             state.configure(config);
-            self.switch.turn(state.gradient.is_some());
+            self.enabled.turn(state.gradient.is_some());
             new = state.limit().unwrap_or(0);
             old = mem::replace(&mut state.published, new);
             state.limit()
@@ -66,18 +66,18 @@ impl Adaptive {
 
     #[inline]
     pub(super) fn is_on(&self) -> bool {
-        self.switch.is_on()
+        self.enabled.is_on()
     }
 
     /// Called when a call finds no free permit.
-    pub(super) fn widen_if_stalled(&self, semaphore: &Semaphore) {
-        if !self.switch.is_on() {
+    pub(super) fn raise_if_stalled(&self, semaphore: &Semaphore) {
+        if !self.enabled.is_on() {
             return;
         }
         self.update(semaphore, |state, now| {
-            if state.running == 0 && now.saturating_sub(state.last_progress) >= STALL {
+            if state.running == 0 && now.saturating_sub(state.last_progress) >= STALL_TIME {
                 state.last_progress = now;
-                state.gradient.iter_mut().for_each(Gradient::widen);
+                state.gradient.iter_mut().for_each(Gradient::double_limit);
             }
         });
     }

@@ -7,34 +7,34 @@ use tokio::runtime::Handle;
 
 use crate::time::{Instant, Timer};
 
-use super::lease::Lease;
+use super::shared_permit::PermitCell;
 
 /// Refers to the permit that a response body holds.
 #[derive(Clone, Debug)]
-pub(crate) struct BodyPermit(pub(super) Weak<Lease>);
+pub(crate) struct BodyPermit(pub(super) Weak<PermitCell>);
 
 impl BodyPermit {
     /// Releases the permit at `at` at the latest. A server polls no body of a blocked connection,
     /// so the timer's waker releases it. That needs no task, and the timer ends with the permit.
     pub(crate) fn release_at(&self, at: Instant) {
-        let Some(lease) = self.0.upgrade().filter(|_| Handle::try_current().is_ok()) else {
+        let Some(cell) = self.0.upgrade().filter(|_| Handle::try_current().is_ok()) else {
             return;
         };
         let mut timer = Box::pin(Timer::at("bulkhead", at));
         let waker = Waker::from(Arc::new(self.clone()));
         let mut cx = Context::from_waker(&waker);
         if timer.as_mut().poll_fired(&mut cx).is_ready() {
-            lease.end_call();
+            cell.end_call();
         } else {
-            lease.keep_timer(timer);
+            cell.keep_timer(timer);
         }
     }
 }
 
 impl Wake for BodyPermit {
     fn wake(self: Arc<Self>) {
-        if let Some(lease) = self.0.upgrade() {
-            lease.end_call();
+        if let Some(cell) = self.0.upgrade() {
+            cell.end_call();
         }
     }
 }

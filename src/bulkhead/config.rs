@@ -273,12 +273,13 @@ impl BulkheadConfig {
 
     /// Returns why a setting has no effect, if one has none. That is not an error, because stored
     /// files have such settings.
-    pub(super) fn unused(&self) -> Option<&'static str> {
+    pub(super) fn ineffective_setting(&self) -> Option<&'static str> {
         let default = Self::default();
         let has_backlog = self.backlog_wait != default.backlog_wait;
-        let waits = self.max_wait != default.max_wait || has_backlog || self.order != default.order;
+        let has_wait_setting =
+            self.max_wait != default.max_wait || has_backlog || self.order != default.order;
         let has_min = self.min_concurrency != default.min_concurrency;
-        if waits && self.queue_length() == 0 {
+        if has_wait_setting && self.queue_length() == 0 {
             Some("`max_wait`, `backlog_wait` and `order` need a `queue` above 0")
         } else if self.backlog_after != default.backlog_after && !has_backlog {
             Some("`backlog_after` needs `backlog_wait`")
@@ -312,10 +313,10 @@ impl BulkheadConfig {
 
     /// Returns the number of calls that may wait.
     fn queue_length(&self) -> u32 {
-        let waits = self.max_wait.is_set()
+        let has_wait_setting = self.max_wait.is_set()
             || self.backlog_wait != Duration::MAX
             || self.order != Order::Fifo;
-        if waits && !self.queue.is_set() && *self.queue == 0 {
+        if has_wait_setting && !self.queue.is_set() && *self.queue == 0 {
             self.permits()
         } else {
             *self.queue
@@ -323,13 +324,13 @@ impl BulkheadConfig {
     }
 
     /// Returns true if some permits are only for calls of a higher priority.
-    pub(super) fn keeps_permits(&self) -> bool {
+    pub(super) fn reserves_permits(&self) -> bool {
         self.enabled && self.by_priority && self.queue_length() == 0
     }
 
     /// Returns true if the shedder has a rule of these settings to apply to every call.
-    pub(super) fn sheds(&self) -> bool {
-        self.keeps_permits() || self.max_lag.is_some() || self.key_concurrency.is_some()
+    pub(super) fn has_shedding_rule(&self) -> bool {
+        self.reserves_permits() || self.max_lag.is_some() || self.key_concurrency.is_some()
     }
 
     /// Returns the number of calls that a key may have in flight or in the queue.
@@ -337,8 +338,8 @@ impl BulkheadConfig {
         match self.key_concurrency {
             Some(limit) if self.enabled => limit,
             None if self.enabled && !is_only_key => {
-                let places = self.permits().saturating_add(self.queue_length());
-                places.saturating_sub(places / 4)
+                let capacity = self.permits().saturating_add(self.queue_length());
+                capacity.saturating_sub(capacity / 4)
             }
             _ => u32::MAX,
         }
@@ -374,7 +375,7 @@ impl BulkheadConfig {
     }
 
     /// Returns the number of waiting calls at which calls of this level are rejected.
-    pub(super) fn queue_for(&self, level: Priority) -> u32 {
+    pub(super) fn queue_limit_for(&self, level: Priority) -> u32 {
         let quarters = match level {
             Priority::Critical => 4,
             Priority::Normal => 3,
@@ -392,7 +393,7 @@ impl BulkheadConfig {
 
     /// Returns the longest wait of a call that finds calls in the queue; `backlog` is how long the
     /// queue has not been empty.
-    pub(super) fn wait_behind(&self, backlog: Duration) -> Duration {
+    pub(super) fn max_wait_for(&self, backlog: Duration) -> Duration {
         if backlog >= self.backlog_after {
             self.longest_wait().min(self.backlog_wait)
         } else {
@@ -410,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_limits_are_rejected_by_name() {
+    fn error_for_a_zero_limit_names_the_setting() {
         let config = BulkheadConfig::default();
         assert_eq!(config.validate(), Ok(()));
         assert_eq!(rejected_field(config.clone().concurrency(0)), "concurrency");
@@ -470,10 +471,13 @@ mod tests {
             (u32::MAX, [1 << 30, 1 << 31, 3 << 30, u32::MAX]),
         ] {
             let config = by_priority.clone().queue(queue);
-            assert_eq!(Priority::ALL.map(|level| config.queue_for(level)), shares);
+            assert_eq!(
+                Priority::ALL.map(|level| config.queue_limit_for(level)),
+                shares
+            );
             let plain = config.by_priority(false);
             assert_eq!(
-                Priority::ALL.map(|level| plain.queue_for(level)),
+                Priority::ALL.map(|level| plain.queue_limit_for(level)),
                 [queue; 4]
             );
         }
@@ -484,16 +488,16 @@ mod tests {
         let millis = Duration::from_millis;
         let shed = BulkheadConfig::default().backlog_wait(millis(5));
         let before = Duration::from_nanos(99_999_999);
-        assert_eq!(shed.wait_behind(Duration::ZERO), millis(1000));
-        assert_eq!(shed.wait_behind(before), millis(1000));
-        assert_eq!(shed.wait_behind(millis(100)), millis(5));
-        assert_eq!(shed.wait_behind(Duration::MAX), millis(5));
+        assert_eq!(shed.max_wait_for(Duration::ZERO), millis(1000));
+        assert_eq!(shed.max_wait_for(before), millis(1000));
+        assert_eq!(shed.max_wait_for(millis(100)), millis(5));
+        assert_eq!(shed.max_wait_for(Duration::MAX), millis(5));
         let shorter = shed.clone().max_wait(millis(2));
-        assert_eq!(shorter.wait_behind(millis(100)), millis(2));
+        assert_eq!(shorter.max_wait_for(millis(100)), millis(2));
         let always = shed.backlog_after(Duration::ZERO);
-        assert_eq!(always.wait_behind(Duration::ZERO), millis(5));
+        assert_eq!(always.max_wait_for(Duration::ZERO), millis(5));
         let unset = BulkheadConfig::default();
-        assert_eq!(unset.wait_behind(Duration::MAX), millis(1000));
+        assert_eq!(unset.max_wait_for(Duration::MAX), millis(1000));
     }
 
     #[test]

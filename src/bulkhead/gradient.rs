@@ -14,8 +14,8 @@
 //! - I1: the limit changes at most once for each window, and stays within its range.
 //! - I2: a call that began before the last decision is not a sample.
 //! - I3: the limit does not grow while less than half of it is used, until it returns to its
-//!   maximum after [`CALM`] windows.
-//! - I4: the baseline grows only after [`LASTING`] consecutive slow windows, which began
+//!   maximum after [`WINDOWS_TO_RESET`] windows.
+//! - I4: the baseline grows only after [`WINDOWS_TO_REBASE`] consecutive slow windows, which began
 //!   with a test.
 //! - I5: an overload has no duration, because a fast rejection is not a fast response.
 //! - I6: an upload that times out is no overload if a later call got its response without delay.
@@ -35,39 +35,39 @@ use std::mem;
 use std::time::Duration;
 
 use growth::Growth;
-use pressure::{Pressure, REMEMBERED};
+use pressure::{Pressure, TTL_FROM_START};
 pub(super) use window::Sample;
-use window::{HALF_CALLS, Window};
+use window::{HALF_MIN_CALLS, Window};
 
 /// The limit is steady when calls take this multiple of the baseline. At 2, the random gaps of a
 /// short queue leave workers idle.
 const TOLERANCE: f64 = 2.5;
 /// The limit changes by at most this factor in one window, as the window of TCP does.
-const STEP: f64 = 2.0;
+const MAX_STEP: f64 = 2.0;
 /// Two means differ if one is more than this multiple of the other.
-const MARGIN: f64 = 1.1;
+const SIGNIFICANT_RATIO: f64 = 1.1;
 /// If the calls of the first window take this multiple of its first ten, a queue has grown.
-const EARLY_QUEUE: f64 = 1.5;
+const STARTUP_QUEUE_RATIO: f64 = 1.5;
 /// A test ends at this share of the calls in flight. In a queue, they are then clearly faster.
-const TEST_SHARE: f64 = 0.65;
+const EXPERIMENT_END_SHARE: f64 = 0.65;
 /// A test without a sign of a queue needs this number of calls for each call in flight. It then
 /// rejects less than 1 % of them.
-const TEST_PRICE: f64 = 600.0;
+const CALLS_PER_EXPERIMENT: f64 = 600.0;
 /// A limit that holds grows by this share of its square root, half of the step of Netflix' rule.
 /// Otherwise a service that is just at the tolerance would keep a low limit.
-const PROBE: f64 = 0.5;
+const SLOW_GROWTH_SHARE: f64 = 0.5;
 /// The weight of one window in a duration that falls. One lucky window must not set the baseline.
-const WEIGHT: f64 = 0.1;
+const SMOOTHING_WEIGHT: f64 = 0.1;
 /// A call that takes less than this share of the mean duration has not waited in a queue.
-const UNDELAYED: f64 = 0.05;
+const UNQUEUED_SHARE: f64 = 0.05;
 /// After this number of windows below the limit, it returns to its maximum. Longer calls then find
 /// room.
-const CALM: u32 = 20;
+const WINDOWS_TO_RESET: u32 = 20;
 /// After this number of slow windows, the service itself must have become slower. Several clients
 /// empty a shared queue sooner.
-const LASTING: u32 = 150;
+const WINDOWS_TO_REBASE: u32 = 150;
 /// The new baseline is this share of the shortest of these windows, which may include a queue.
-const RELEARNED: f64 = 0.6;
+const NEW_BASELINE_RATIO: f64 = 0.6;
 
 /// The limit, and the measurements from which it follows. Times count from any fixed instant.
 #[derive(Debug)]
@@ -80,16 +80,16 @@ pub(super) struct Gradient {
     baseline: Option<f64>,
     growth: Growth,
     /// The number of consecutive slow windows, and the shortest of their durations.
-    slow_run: Option<(u32, f64)>,
+    slow_streak: Option<(u32, f64)>,
     /// The number of consecutive windows in which the calls stayed below the limit.
-    calm: u32,
+    windows_below_limit: u32,
     /// True if the calls have reached the maximum, or have met overloads. The service may then have
     /// a queue that its fast calls do not use.
-    was_exhausted: bool,
+    was_saturated: bool,
     /// The number of calls since the last test.
-    untested_calls: u32,
+    calls_since_experiment: u32,
     /// The start of the last call that succeeded within the tolerance.
-    last_undelayed: Duration,
+    last_fast_start: Duration,
     pressure: Pressure,
     window: Window,
 }
@@ -97,18 +97,18 @@ pub(super) struct Gradient {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum State {
     /// There is no sign of a queue. The limit grows quickly.
-    Free,
+    NoQueue,
     /// The limit falls.
-    Testing(Before),
+    Experimenting(Experiment),
     /// The limit keeps a queue short. It grows slowly.
     Limiting,
     /// A lower limit did not shorten this duration. The limit grows slowly.
-    Excused(f64),
+    Accepting(f64),
 }
 
 /// The values before a test.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct Before {
+struct Experiment {
     limit: f64,
     in_flight: f64,
     latency: f64,
@@ -135,14 +135,14 @@ impl Gradient {
             min,
             max,
             limit: max,
-            state: State::Free,
+            state: State::NoQueue,
             baseline: None,
             growth: Growth::default(),
-            slow_run: None,
-            calm: 0,
-            was_exhausted: false,
-            untested_calls: 0,
-            last_undelayed: Duration::ZERO,
+            slow_streak: None,
+            windows_below_limit: 0,
+            was_saturated: false,
+            calls_since_experiment: 0,
+            last_fast_start: Duration::ZERO,
             pressure: Pressure::default(),
             window,
         }
@@ -165,8 +165,8 @@ impl Gradient {
     }
 
     /// Doubles the limit without a measurement.
-    pub(super) fn widen(&mut self) {
-        self.set_limit(STEP * self.limit);
+    pub(super) fn double_limit(&mut self) {
+        self.set_limit(MAX_STEP * self.limit);
     }
 
     /// Adds a call to the window, unless that is closed. `in_flight` includes the call.
@@ -174,15 +174,15 @@ impl Gradient {
         self.decide_if_complete(now);
         let is_busy = in_flight > self.limit().div_ceil(4);
         if self.pressure.has_expired(is_busy, now) {
-            *self = Self::starting_with(self.window.after_pause(now), self.min, self.max);
-        } else if in_flight <= 1 && self.window.is_open_for(REMEMBERED, now) {
+            *self = Self::starting_with(self.window.next_after_pause(now), self.min, self.max);
+        } else if in_flight <= 1 && self.window.is_open_for(TTL_FROM_START, now) {
             // So few calls need no limit. Their old results must not decide about the next burst.
-            self.window = self.window.after_pause(now);
+            self.window = self.window.next_after_pause(now);
         }
         if in_flight >= self.limit() {
             self.pressure.record_full(now);
         }
-        self.untested_calls = self.untested_calls.saturating_add(1);
+        self.calls_since_experiment = self.calls_since_experiment.saturating_add(1);
         // The first window is short, so that it closes before an overload has built a long queue.
         self.window.begin(in_flight, self.baseline.is_none(), now)
     }
@@ -192,11 +192,11 @@ impl Gradient {
         let tolerated = TOLERANCE * self.baseline.unwrap_or(f64::MAX);
         let signal = match signal {
             Signal::Success if sample.seconds(now) <= tolerated => {
-                self.last_undelayed = self.last_undelayed.max(sample.began());
+                self.last_fast_start = self.last_fast_start.max(sample.began());
                 signal
             }
             // A queue would have delayed the later call too. So the upload waited for its client.
-            Signal::Overload if sample.may_upload && self.last_undelayed > sample.began() => {
+            Signal::Overload if sample.may_upload && self.last_fast_start > sample.began() => {
                 Signal::Other
             }
             _ => signal,
@@ -223,113 +223,125 @@ impl Gradient {
             return;
         };
         self.record_use(window);
-        let by_latency = window.latency().map_or(1.0, |it| self.judge(window, it));
+        let by_latency = window
+            .latency()
+            .map_or(1.0, |it| self.update_state(window, it));
         // Below 1 only if most calls meet an overload. Otherwise one route that hangs would take
         // the permits of all others.
-        let factor = by_latency.min(STEP * share).max(1.0 / STEP);
-        let used = f64::from(window.most_in_flight);
+        let factor = by_latency.min(MAX_STEP * share).max(1.0 / MAX_STEP);
+        let used = f64::from(window.max_in_flight);
         if factor >= 1.0 {
             return self.set_limit(self.limit.max(used * factor));
         }
         self.set_limit(self.limit.min(used) * factor);
-        self.pressure.record_fall(window.opened, now);
-        self.calm = 0;
-        if self.state == State::Free {
+        self.pressure.record_decrease(window.opened, now);
+        self.windows_below_limit = 0;
+        if self.state == State::NoQueue {
             self.state = State::Limiting;
         }
     }
 
     /// Records how much of the limit a window has used.
     fn record_use(&mut self, window: &Window) {
-        let was_full = window.most_in_flight >= self.limit();
-        self.calm = if was_full {
+        let was_full = window.max_in_flight >= self.limit();
+        self.windows_below_limit = if was_full {
             0
         } else {
-            self.calm.saturating_add(1)
+            self.windows_below_limit.saturating_add(1)
         };
-        if self.calm >= CALM {
+        if self.windows_below_limit >= WINDOWS_TO_RESET {
             self.limit = self.max;
-            if !matches!(self.state, State::Excused(_)) {
-                self.state = State::Free;
+            if !matches!(self.state, State::Accepting(_)) {
+                self.state = State::NoQueue;
             }
         }
         if self.limit >= self.max {
-            self.was_exhausted = was_full;
+            self.was_saturated = was_full;
         }
-        self.was_exhausted |= window.has_overloads();
+        self.was_saturated |= window.has_overloads();
         for half in &window.halves {
             self.growth.record(half);
         }
     }
 
     /// Moves to the next state, and returns the factor for the limit that the durations ask for.
-    fn judge(&mut self, window: &Window, [low, latency, high]: [f64; 3]) -> f64 {
+    fn update_state(&mut self, window: &Window, [low, latency, high]: [f64; 3]) -> f64 {
         if self.baseline.is_none() {
             // After a start in an overload, only the first calls have not queued.
-            self.baseline = window.early.mean().filter(|it| low > EARLY_QUEUE * it);
+            self.baseline = window
+                .early
+                .mean()
+                .filter(|it| low > STARTUP_QUEUE_RATIO * it);
             if self.baseline.is_some() {
                 self.growth.assume_rises();
             }
         }
         let tolerated = TOLERANCE * self.update_baseline(high);
         let (is_slow, in_flight) = (low > tolerated, window.mean_in_flight());
-        let testing = |limit, latency| {
-            State::Testing(Before {
+        let experimenting = |limit, latency| {
+            State::Experimenting(Experiment {
                 limit,
                 in_flight,
                 latency,
             })
         };
-        let is_over = |test: Before| in_flight <= TEST_SHARE * test.in_flight;
-        let has_no_queue = window.has_calls_within(UNDELAYED * latency) && !self.was_exhausted;
+        let is_finished =
+            |experiment: Experiment| in_flight <= EXPERIMENT_END_SHARE * experiment.in_flight;
+        let has_no_queue = window.has_calls_within(UNQUEUED_SHARE * latency) && !self.was_saturated;
         self.state = match self.state {
-            _ if is_slow && has_no_queue => State::Free,
-            State::Free if !is_slow || !self.suspects_queue(window, tolerated) => State::Free,
-            State::Excused(excused) if is_slow && low > MARGIN * excused => {
-                self.state = testing(self.limit * excused / low, excused);
-                return 1.0 / STEP;
+            _ if is_slow && has_no_queue => State::NoQueue,
+            State::NoQueue if !is_slow || !self.suspects_queue(window, tolerated) => State::NoQueue,
+            State::Accepting(accepted) if is_slow && low > SIGNIFICANT_RATIO * accepted => {
+                self.state = experimenting(self.limit * accepted / low, accepted);
+                return 1.0 / MAX_STEP;
             }
             // An old excuse must not cover the next overload.
-            State::Excused(excused) if excused > tolerated => {
-                State::Excused(approach(excused, high))
+            State::Accepting(accepted) if accepted > tolerated => {
+                State::Accepting(decay_toward(accepted, high))
             }
-            State::Testing(test) if is_over(test) && MARGIN * latency >= test.latency => {
-                self.set_limit(test.limit);
-                State::Excused(high)
+            State::Experimenting(experiment)
+                if is_finished(experiment) && SIGNIFICANT_RATIO * latency >= experiment.latency =>
+            {
+                self.set_limit(experiment.limit);
+                State::Accepting(high)
             }
-            _ if is_slow && in_flight <= self.min => State::Excused(high),
-            State::Testing(test) if is_slow && !is_over(test) => self.state,
-            _ if is_slow => testing(self.limit, latency),
+            _ if is_slow && in_flight <= self.min => State::Accepting(high),
+            State::Experimenting(experiment) if is_slow && !is_finished(experiment) => self.state,
+            _ if is_slow => experimenting(self.limit, latency),
             _ => State::Limiting,
         };
         match self.state {
-            State::Free => STEP,
-            State::Testing(_) => {
-                (self.growth, self.untested_calls) = (Growth::default(), 0);
+            State::NoQueue => MAX_STEP,
+            State::Experimenting(_) => {
+                (self.growth, self.calls_since_experiment) = (Growth::default(), 0);
                 tolerated / low
             }
-            _ => (tolerated / latency).max(1.0) + PROBE / in_flight.sqrt(),
+            _ => (tolerated / latency).max(1.0) + SLOW_GROWTH_SHARE / in_flight.sqrt(),
         }
     }
 
     /// Returns true if the slow calls of a window are worth a test with a lower limit.
     fn suspects_queue(&self, window: &Window, tolerated: f64) -> bool {
         // A queue does not grow if each caller waits for its last call.
-        let price = TEST_PRICE * (window.mean_in_flight() + f64::from(HALF_CALLS));
-        let is_paid = f64::from(self.untested_calls) >= price;
+        let required_calls =
+            CALLS_PER_EXPERIMENT * (window.mean_in_flight() + f64::from(HALF_MIN_CALLS));
+        let has_enough_calls = f64::from(self.calls_since_experiment) >= required_calls;
         let are_all_slow = !window.halves.iter().any(|it| it.has_call_within(tolerated));
-        self.growth.shows_queue() || self.was_exhausted || (is_paid && are_all_slow)
+        self.growth.shows_queue() || self.was_saturated || (has_enough_calls && are_all_slow)
     }
 
     /// Records the duration of a window, and returns the new baseline.
     fn update_baseline(&mut self, latency: f64) -> f64 {
-        let mut baseline = approach(self.baseline.unwrap_or(latency), latency);
-        let is_tested = self.state != State::Free || self.slow_run.is_some();
-        let is_slow = is_tested && latency > MARGIN * TOLERANCE * baseline;
-        let (windows, shortest) = self.slow_run.unwrap_or((0, latency));
-        self.slow_run = is_slow.then(|| (windows.saturating_add(1), shortest.min(latency)));
-        if let Some((_, shortest)) = self.slow_run.take_if(|(windows, _)| *windows >= LASTING) {
-            baseline = RELEARNED * shortest;
+        let mut baseline = decay_toward(self.baseline.unwrap_or(latency), latency);
+        let has_experimented = self.state != State::NoQueue || self.slow_streak.is_some();
+        let is_slow = has_experimented && latency > SIGNIFICANT_RATIO * TOLERANCE * baseline;
+        let (windows, shortest) = self.slow_streak.unwrap_or((0, latency));
+        self.slow_streak = is_slow.then(|| (windows.saturating_add(1), shortest.min(latency)));
+        if let Some((_, shortest)) = self
+            .slow_streak
+            .take_if(|(windows, _)| *windows >= WINDOWS_TO_REBASE)
+        {
+            baseline = NEW_BASELINE_RATIO * shortest;
         }
         *self.baseline.insert(baseline)
     }
@@ -340,6 +352,6 @@ impl Gradient {
 }
 
 /// Moves a duration a part of the way to a shorter one.
-fn approach(old: f64, new: f64) -> f64 {
-    old + WEIGHT * (new - old).min(0.0)
+fn decay_toward(old: f64, new: f64) -> f64 {
+    old + SMOOTHING_WEIGHT * (new - old).min(0.0)
 }

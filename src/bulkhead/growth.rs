@@ -9,20 +9,20 @@
 use super::window::MIN_RESULTS;
 
 /// In a long queue, even the fastest call takes this share of the mean duration.
-const DELAYED: f64 = 0.3;
+const QUEUED_SHARE: f64 = 0.3;
 /// The fastest of a few calls varies by chance, by this share of their mean duration less its own.
-const NOISE: f64 = 0.25;
+const NOISE_SHARE: f64 = 0.25;
 /// A smaller relative change of the fastest call, or of the calls in flight, is none.
-const LEAST_CHANGE: f64 = 0.05;
+const MIN_CHANGE: f64 = 0.05;
 /// The number of rises that shows a queue. A new mix of calls causes one.
-const RISES: u32 = 2;
+const RISES_FOR_QUEUE: u32 = 2;
 /// The rises are forgotten after this number of batches without one. Otherwise the changes of a mix
 /// would add up.
-const QUIET: u32 = 6;
+const GROUPS_TO_RESET: u32 = 6;
 
 /// The successes among calls that began one after the other. Durations are in seconds.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Batch {
+pub(super) struct CallGroup {
     successes: u32,
     sum_in_flight: f64,
     sum_seconds: f64,
@@ -33,22 +33,22 @@ pub(super) struct Batch {
 #[derive(Debug, Default)]
 pub(super) struct Growth {
     /// The batch at the last rise or fall.
-    anchor: Option<Point>,
+    reference: Option<GroupStats>,
     rises: u32,
     /// The number of batches since the anchor.
-    quiet: u32,
-    /// True if the fastest call of the last batch was [`DELAYED`].
-    delays_all: bool,
+    groups_since_reference: u32,
+    /// True if the fastest call of the last batch was [`QUEUED_SHARE`].
+    are_all_delayed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Point {
+struct GroupStats {
     in_flight: f64,
     fastest: f64,
     mean: f64,
 }
 
-impl Batch {
+impl CallGroup {
     pub(super) fn add(&mut self, in_flight: u32, seconds: f64) {
         self.successes = self.successes.saturating_add(1);
         self.sum_in_flight += f64::from(in_flight);
@@ -62,12 +62,12 @@ impl Batch {
 
     /// Returns the mean duration, unless there are too few successes.
     pub(super) fn mean(&self) -> Option<f64> {
-        self.point().map(|point| point.mean)
+        self.stats().map(|stats| stats.mean)
     }
 
-    fn point(&self) -> Option<Point> {
+    fn stats(&self) -> Option<GroupStats> {
         let count = f64::from(self.successes);
-        Some(Point {
+        Some(GroupStats {
             in_flight: self.sum_in_flight / count,
             fastest: self.fastest.filter(|_| self.successes >= MIN_RESULTS)?,
             mean: self.sum_seconds / count,
@@ -76,33 +76,36 @@ impl Batch {
 }
 
 impl Growth {
-    pub(super) fn record(&mut self, batch: &Batch) {
-        let Some(new) = batch.point() else {
+    pub(super) fn record(&mut self, group: &CallGroup) {
+        let Some(new) = group.stats() else {
             return;
         };
-        let old = *self.anchor.get_or_insert(new);
-        self.delays_all = new.fastest > DELAYED * new.mean;
-        self.quiet = self.quiet.saturating_add(1);
-        let noise = NOISE * (new.mean - new.fastest) + LEAST_CHANGE * new.fastest;
+        let old = *self.reference.get_or_insert(new);
+        self.are_all_delayed = new.fastest > QUEUED_SHARE * new.mean;
+        self.groups_since_reference = self.groups_since_reference.saturating_add(1);
+        let noise = NOISE_SHARE * (new.mean - new.fastest) + MIN_CHANGE * new.fastest;
         let has_risen = new.fastest > old.fastest + noise;
-        if has_risen || new.fastest < old.fastest - noise || self.quiet >= QUIET {
-            let follows_load = new.in_flight > (1.0 + LEAST_CHANGE) * old.in_flight;
+        if has_risen
+            || new.fastest < old.fastest - noise
+            || self.groups_since_reference >= GROUPS_TO_RESET
+        {
+            let has_load_risen = new.in_flight > (1.0 + MIN_CHANGE) * old.in_flight;
             self.rises = match has_risen {
-                true if follows_load => self.rises.saturating_add(1),
-                _ if self.quiet >= QUIET => 0,
+                true if has_load_risen => self.rises.saturating_add(1),
+                _ if self.groups_since_reference >= GROUPS_TO_RESET => 0,
                 true => self.rises,
                 false => self.rises.saturating_sub(1),
             };
-            (self.anchor, self.quiet) = (Some(new), 0);
+            (self.reference, self.groups_since_reference) = (Some(new), 0);
         }
     }
 
     /// Counts the rises of a queue that grew before it could be seen in several batches.
     pub(super) const fn assume_rises(&mut self) {
-        self.rises = RISES;
+        self.rises = RISES_FOR_QUEUE;
     }
 
     pub(super) const fn shows_queue(&self) -> bool {
-        self.rises >= RISES && self.delays_all
+        self.rises >= RISES_FOR_QUEUE && self.are_all_delayed
     }
 }

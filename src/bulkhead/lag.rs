@@ -10,7 +10,7 @@
 //! # Invariants
 //! - I1: the lag is zero after the thread was idle.
 //! - I2: the lag is the age of this round, or the part of the round before that no call has seen.
-//! - I3: a single stall, such as a suspended process, adds at most [`STALL`] to the lag.
+//! - I3: a single stall, such as a suspended process, adds at most [`STALL_THRESHOLD`] to the lag.
 //! - I4: a task that makes many calls without yielding adds no lag. It is not behind itself.
 
 use std::cell::RefCell;
@@ -27,24 +27,26 @@ use crate::sync::Lock;
 use crate::time::{self, Instant};
 
 /// The shortest time between two probes of a thread.
-const PERIOD: Duration = Duration::from_millis(10);
+const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A longer time between two tasks is a stall, unless it happens again within [`STALL_MEMORY`].
-pub(super) const STALL: Duration = Duration::from_millis(50);
+pub(super) const STALL_THRESHOLD: Duration = Duration::from_millis(50);
 const STALL_MEMORY: Duration = Duration::from_secs(10);
 
 /// The number of calls over which their work is averaged.
 const RECENT_CALLS: u32 = 64;
 
 thread_local! {
-    static METER: RefCell<Meter> = RefCell::default();
+    static LAG_METER: RefCell<LagMeter> = RefCell::default();
 }
 
 /// Passes the lag of this thread to `rejects`, for a call that arrives at `now`, and returns its
 /// result. Returns false outside of a tokio task.
-pub(super) fn judge(now: Instant, rejects: impl FnOnce(Reading) -> bool) -> bool {
+pub(super) fn should_reject(now: Instant, rejects: impl FnOnce(Reading) -> bool) -> bool {
     with_meter(|meter, is_same_task| {
-        let (reading, probe) = meter.lag.arrive(now, is_same_task, *meter.answer.lock());
+        let (reading, probe) = meter
+            .lag
+            .record_call(now, is_same_task, *meter.last_probe.lock());
         meter.send(probe);
         let is_rejected = rejects(reading);
         if !is_rejected {
@@ -59,18 +61,18 @@ pub(super) fn resume() {
     with_meter(|meter, is_same_task| {
         if !is_same_task {
             let now = time::now();
-            let probe = meter.lag.run(now, false, *meter.answer.lock());
+            let probe = meter.lag.record_task(now, false, *meter.last_probe.lock());
             meter.send(probe);
         }
     });
 }
 
 /// Calls `then` with this thread's meter, and with true if the same task has used it last.
-fn with_meter<T: Default>(then: impl FnOnce(&mut Meter, bool) -> T) -> T {
+fn with_meter<T: Default>(then: impl FnOnce(&mut LagMeter, bool) -> T) -> T {
     let Some(task) = task::try_id() else {
         return T::default();
     };
-    let result = METER.try_with(|meter| {
+    let result = LAG_METER.try_with(|meter| {
         let mut meter = meter.try_borrow_mut().ok()?;
         let is_same_task = meter.last_task.replace(task) == Some(task);
         Some(then(&mut meter, is_same_task))
@@ -79,24 +81,24 @@ fn with_meter<T: Default>(then: impl FnOnce(&mut Meter, bool) -> T) -> T {
 }
 
 #[derive(Debug, Default)]
-struct Meter {
-    lag: Lag,
+struct LagMeter {
+    lag: LagTracker,
     last_task: Option<task::Id>,
-    answer: Arc<Lock<Answer>>,
+    last_probe: Arc<Lock<ProbeResult>>,
 }
 
-impl Meter {
+impl LagMeter {
     fn send(&self, stamp: Option<Duration>) {
         if let Some(stamp) = stamp {
-            let answer = Arc::clone(&self.answer);
-            Probe { stamp, answer }.send();
+            let last_probe = Arc::clone(&self.last_probe);
+            Probe { stamp, last_probe }.send();
         }
     }
 }
 
 /// The newest probe that has run.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Answer {
+pub(super) struct ProbeResult {
     pub(super) stamp: Duration,
     pub(super) at: Option<Instant>,
 }
@@ -104,7 +106,7 @@ pub(super) struct Answer {
 /// Answers on drop, so that a runtime that shuts down leaves no lag for the next one.
 struct Probe {
     stamp: Duration,
-    answer: Arc<Lock<Answer>>,
+    last_probe: Arc<Lock<ProbeResult>>,
 }
 
 impl Probe {
@@ -132,9 +134,9 @@ impl Probe {
 impl Drop for Probe {
     fn drop(&mut self) {
         let at = Some(time::now());
-        let mut answer = self.answer.lock();
-        let stamp = answer.stamp.max(self.stamp);
-        *answer = Answer { stamp, at };
+        let mut last_probe = self.last_probe.lock();
+        let stamp = last_probe.stamp.max(self.stamp);
+        *last_probe = ProbeResult { stamp, at };
     }
 }
 
@@ -144,23 +146,23 @@ pub(super) struct Reading {
     /// The time since this round began.
     pub(super) age: Duration,
     /// The work after the last call of the round before, if there was no pause since.
-    pub(super) unseen: Duration,
+    pub(super) carried_over: Duration,
     /// The expected work of the calls that this round has admitted.
     pub(super) admitted: Duration,
 }
 
 /// The lag of one thread. Its durations are read from a clock that leaves stalls out.
 #[derive(Debug, Default)]
-pub(super) struct Lag {
+pub(super) struct LagTracker {
     last_task: Option<Instant>,
     clock: Duration,
     /// The stamp of the newest probe.
-    sent: Duration,
+    last_sent_stamp: Duration,
     /// The running task became ready after this time.
-    since: Duration,
+    ready_since: Duration,
     last_call: Duration,
     /// The work after the last call of the round before, and the probe that ends this round.
-    unseen: (Duration, Duration),
+    carried_over: (Duration, Duration),
     /// The busy time and the number of the recent calls, for their mean work.
     recent: (Duration, u32),
     mean_work: Duration,
@@ -169,21 +171,21 @@ pub(super) struct Lag {
     last_stall: Option<(Instant, Duration)>,
 }
 
-impl Lag {
+impl LagTracker {
     /// Records a new call. Returns its lag, and the stamp of a probe if one must be sent.
-    pub(super) fn arrive(
+    pub(super) fn record_call(
         &mut self,
         now: Instant,
         is_same_task: bool,
-        answer: Answer,
+        last_probe: ProbeResult,
     ) -> (Reading, Option<Duration>) {
-        let probe = self.run(now, is_same_task, answer);
+        let probe = self.record_task(now, is_same_task, last_probe);
         self.last_call = self.clock;
-        let (unseen, until) = self.unseen;
+        let (carried_over, until) = self.carried_over;
         let reading = Reading {
-            age: self.clock.saturating_sub(self.since),
-            unseen: if answer.stamp < until {
-                unseen
+            age: self.clock.saturating_sub(self.ready_since),
+            carried_over: if last_probe.stamp < until {
+                carried_over
             } else {
                 Duration::ZERO
             },
@@ -197,42 +199,45 @@ impl Lag {
     }
 
     /// Records that a task runs. Returns the stamp of a probe if one must be sent.
-    pub(super) fn run(
+    pub(super) fn record_task(
         &mut self,
         now: Instant,
         is_same_task: bool,
-        answer: Answer,
+        last_probe: ProbeResult,
     ) -> Option<Duration> {
         let gap = match self.last_task.replace(now) {
-            None => PERIOD,
+            None => PROBE_INTERVAL,
             Some(_) if is_same_task => Duration::ZERO,
             Some(last) => now.saturating_duration_since(last),
         };
-        if answer.stamp >= self.sent {
-            self.start_round(now, gap, answer);
+        if last_probe.stamp >= self.last_sent_stamp {
+            self.start_round(now, gap, last_probe);
         } else {
             let busy = self.without_stall(gap, now);
             self.clock = self.clock.saturating_add(busy);
             self.recent.0 = self.recent.0.saturating_add(busy);
-            self.since = self.since.max(answer.stamp);
+            self.ready_since = self.ready_since.max(last_probe.stamp);
         }
-        (self.clock.saturating_sub(self.sent) >= PERIOD).then(|| {
-            self.sent = self.clock;
-            self.sent
+        (self.clock.saturating_sub(self.last_sent_stamp) >= PROBE_INTERVAL).then(|| {
+            self.last_sent_stamp = self.clock;
+            self.last_sent_stamp
         })
     }
 
-    fn start_round(&mut self, now: Instant, gap: Duration, answer: Answer) {
-        let unseen = self.clock.saturating_sub(self.since.max(self.last_call));
-        let was_busy = (answer.at).is_some_and(|at| now.saturating_duration_since(at) < PERIOD);
-        if was_busy && unseen > PERIOD {
+    fn start_round(&mut self, now: Instant, gap: Duration, last_probe: ProbeResult) {
+        let carried_over = self
+            .clock
+            .saturating_sub(self.ready_since.max(self.last_call));
+        let was_busy =
+            (last_probe.at).is_some_and(|at| now.saturating_duration_since(at) < PROBE_INTERVAL);
+        if was_busy && carried_over > PROBE_INTERVAL {
             // A whole period, so that the probe is sent.
-            self.clock = self.clock.saturating_add(PERIOD);
-            self.unseen = (unseen, self.clock);
+            self.clock = self.clock.saturating_add(PROBE_INTERVAL);
+            self.carried_over = (carried_over, self.clock);
         } else {
-            self.clock = self.clock.saturating_add(gap.min(PERIOD));
+            self.clock = self.clock.saturating_add(gap.min(PROBE_INTERVAL));
         }
-        self.since = self.clock;
+        self.ready_since = self.clock;
 
         let (busy, calls) = self.recent;
         self.mean_work = busy.checked_div(calls).unwrap_or_default();
@@ -244,14 +249,14 @@ impl Lag {
 
     /// Returns the part of a busy time that counts: no more than the stall before it.
     fn without_stall(&mut self, gap: Duration, now: Instant) -> Duration {
-        if gap <= STALL {
+        if gap <= STALL_THRESHOLD {
             return gap;
         }
         match self.last_stall.replace((now, gap)) {
             Some((end, before)) if now.saturating_duration_since(end) <= STALL_MEMORY => {
                 gap.min(before)
             }
-            _ => STALL,
+            _ => STALL_THRESHOLD,
         }
     }
 }

@@ -44,7 +44,7 @@ pub(super) struct Shared {
     pub(super) semaphore: Semaphore,
     pub(super) adaptive: Adaptive,
     pub(super) shedder: Shedder,
-    pub(super) trial: DryRun,
+    pub(super) dry_run: DryRun,
     calls: Calls,
     pub(super) stack_deadline: StackDeadline,
     pub(super) in_flight: Gauge,
@@ -67,23 +67,23 @@ impl Shared {
     fn reconfigure(&self, change: impl FnOnce(&mut BulkheadConfig)) {
         let (mut before, mut after) = (None, None);
         self.semaphore.reconfigure(|config| {
-            before = config.unused();
+            before = config.ineffective_setting();
             change(config);
-            after = config.unused();
+            after = config.ineffective_setting();
             // Under the lock, so that the limit of a trial is never enforced for a moment.
-            self.trial.turn(config.is_dry_run());
+            self.dry_run.turn(config.is_dry_run());
             self.shedder.configure(config);
         });
         self.adaptive.publish(&self.semaphore);
         if after != before {
-            warn_of_unused(self.labels(), after);
+            warn_of_ineffective(self.labels(), after);
         }
     }
 }
 
-fn warn_of_unused(scope: &Labels, why: Option<&'static str>) {
+fn warn_of_ineffective(labels: &Labels, why: Option<&'static str>) {
     if let Some(why) = why {
-        warning(scope, "a setting has no effect", format_args!("{why}"));
+        warning(labels, "a setting has no effect", format_args!("{why}"));
     }
 }
 
@@ -105,28 +105,28 @@ impl BulkheadLayer {
     ) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        let scope = Labels::new("bulkhead", name.into());
-        let trial = DryRun::new();
+        let labels = Labels::new("bulkhead", name.into());
+        let dry_run = DryRun::new();
         if config.is_dry_run() {
-            trial.prepare(&scope, &KINDS);
-            trial.turn(true);
+            dry_run.prepare(&labels, &KINDS);
+            dry_run.turn(true);
         }
-        warn_of_unused(&scope, config.unused());
+        warn_of_ineffective(&labels, config.ineffective_setting());
         let shared = Shared {
             shedder: Shedder::new(&config),
             semaphore: Semaphore::new(config),
-            adaptive: Adaptive::new(scope.gauge(
+            adaptive: Adaptive::new(labels.gauge(
                 "mainstay_bulkhead_limit",
                 "The current limit of an adaptive bulkhead.",
             )),
-            in_flight: scope.gauge("mainstay_bulkhead_in_flight", "Calls that hold a permit."),
-            waiting: scope.gauge("mainstay_bulkhead_waiting", "Calls in the queue."),
-            wait_time: scope.histogram(
+            in_flight: labels.gauge("mainstay_bulkhead_in_flight", "Calls that hold a permit."),
+            waiting: labels.gauge("mainstay_bulkhead_waiting", "Calls in the queue."),
+            wait_time: labels.histogram(
                 "mainstay_bulkhead_wait_seconds",
                 "Time that calls spent in the queue.",
             ),
-            trial,
-            calls: Calls::new(scope, &KINDS),
+            dry_run,
+            calls: Calls::new(labels, &KINDS),
             stack_deadline: StackDeadline::default(),
         };
         shared.adaptive.publish(&shared.semaphore);
@@ -270,9 +270,9 @@ impl BulkheadHandle {
             .concurrency(concurrency)
             .validate()?;
         (self.shared).reconfigure(|config| config.concurrency = concurrency.into());
-        let scope = self.shared.calls.labels();
+        let labels = self.shared.calls.labels();
         event(
-            scope,
+            labels,
             "the bulkhead was resized",
             format_args!("concurrency {concurrency}"),
         );
@@ -299,7 +299,7 @@ impl LayerControl for BulkheadHandle {
 
     fn apply(&self, config: BulkheadConfig) {
         if config.is_dry_run() {
-            self.shared.trial.prepare(self.labels(), &KINDS);
+            self.shared.dry_run.prepare(self.labels(), &KINDS);
         }
         self.shared.reconfigure(|old| *old = config);
     }
@@ -310,33 +310,36 @@ impl LayerControl for BulkheadHandle {
 
     fn is_degraded(&self) -> bool {
         let state = self.snapshot();
-        let is_behind = self.shared.shedder.recent_lag(time::now()).is_some();
+        let is_lagging = self.shared.shedder.recent_lag(time::now()).is_some();
         let is_enforced = state.config.enabled && !state.config.trial;
-        is_enforced && (state.in_flight >= state.limit || is_behind)
+        is_enforced && (state.in_flight >= state.limit || is_lagging)
     }
 
     fn dry_run(&self) -> Option<&DryRun> {
-        Some(&self.shared.trial)
+        Some(&self.shared.dry_run)
     }
 
     fn stats(&self, now: Instant) -> Option<LayerStats> {
         let (state, shedder) = (self.snapshot(), &self.shared.shedder);
         let lag = shedder.recent_lag(now).map(|lag| lag.as_secs_f64());
-        let (of_key, unused) = (shedder.most_of_one_key(), state.config.unused());
+        let (calls_of_key, ineffective) = (
+            shedder.most_calls_of_one_key(),
+            state.config.ineffective_setting(),
+        );
         let rejecting = if state.config.trial {
             "would reject"
         } else {
             "rejecting"
         };
-        let figures = LayerStats::new(
+        let layer_stats = LayerStats::new(
             "in flight",
             format!("{} of {}", state.in_flight, state.limit),
         )
         .note(state.config.adaptive, " (adaptive)")
         .note(state.waiting > 0, format!(", {} waiting", state.waiting))
         .note(
-            of_key > Some(1),
-            format!(", {} of one key", of_key.unwrap_or(0)),
+            calls_of_key > Some(1),
+            format!(", {} of one key", calls_of_key.unwrap_or(0)),
         )
         .note(
             lag.is_some(),
@@ -345,16 +348,19 @@ impl LayerControl for BulkheadHandle {
                 lag.unwrap_or(0.0)
             ),
         )
-        .note(unused.is_some(), format!("; {}", unused.unwrap_or("")))
+        .note(
+            ineffective.is_some(),
+            format!("; {}", ineffective.unwrap_or("")),
+        )
         .note(!state.config.enabled, "; off: no limit")
         .note(state.config.is_dry_run(), "; in trial: not enforced")
-        .value("most_of_one_key", of_key)
+        .value("most_of_one_key", calls_of_key)
         .value("lag_seconds", lag)
         .value("in_flight", state.in_flight)
         .value("limit", state.limit)
         .value("adaptive", state.config.adaptive)
         .value("waiting", state.waiting);
-        Some(figures.has_calls(state.in_flight > 0))
+        Some(layer_stats.has_calls(state.in_flight > 0))
     }
 
     fn prefetch(&self) {

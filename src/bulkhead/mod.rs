@@ -295,7 +295,6 @@ mod future;
 mod gradient;
 mod lag;
 mod layer;
-mod lease;
 #[cfg(all(test, mainstay_loom))]
 mod loom_tests;
 #[cfg(all(test, not(mainstay_loom)))]
@@ -306,6 +305,7 @@ mod policy;
 mod protocols;
 mod semaphore;
 mod service;
+mod shared_permit;
 mod shedder;
 mod waiters;
 
@@ -314,6 +314,6 @@ pub(crate) use body_permit::BodyPermit;
 pub use config::{BulkheadConfig, Order};
 pub use future::ResponseFuture;
 pub use layer::{BulkheadHandle, BulkheadLayer, BulkheadSnapshot};
-pub use lease::SharedPermit;
 pub use permit::{Hold, Permit, UntilResponse};
 pub use service::Bulkhead;
+pub use shared_permit::SharedPermit;

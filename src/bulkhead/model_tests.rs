@@ -40,14 +40,14 @@ impl Model {
                 }
             };
             let highest = self.waiting.iter().map(|(_, level)| *level).max();
-            let mut places = self
+            let mut is_highest = self
                 .waiting
                 .iter()
                 .map(|(_, level)| Some(*level) == highest);
             let at = if newest {
-                places.rposition(|is_next| is_next)
+                is_highest.rposition(|is_next| is_next)
             } else {
-                places.position(|is_next| is_next)
+                is_highest.position(|is_next| is_next)
             };
             self.granted.push(self.waiting.remove(at.unwrap()).0);
             self.in_flight += 1;
@@ -122,24 +122,24 @@ impl Schedule {
         }
     }
 
-    fn below(rng: &Rng, bound: u64) -> u32 {
+    fn random_below(rng: &Rng, bound: u64) -> u32 {
         u32::try_from(rng.bits() % bound).unwrap()
     }
 
     fn config(rng: &Rng) -> BulkheadConfig {
-        let share = Ratio::percent(u8::try_from(Self::below(rng, 101)).unwrap()).unwrap();
+        let share = Ratio::percent(u8::try_from(Self::random_below(rng, 101)).unwrap()).unwrap();
         let order = [Order::Fifo, Order::LifoUnderBacklog(share)];
         BulkheadConfig::default()
-            .concurrency(1 + Self::below(rng, 5))
-            .queue(Self::below(rng, 8))
-            .order(order[Self::below(rng, 2) as usize])
-            .by_priority(Self::below(rng, 2) == 0)
+            .concurrency(1 + Self::random_below(rng, 5))
+            .queue(Self::random_below(rng, 8))
+            .order(order[Self::random_below(rng, 2) as usize])
+            .by_priority(Self::random_below(rng, 2) == 0)
             .backlog_wait(BACKLOG_WAIT)
             .backlog_after(BACKLOG_AFTER)
     }
 
     fn step(&mut self, id: u64) {
-        match Self::below(&self.rng, 16) {
+        match Self::random_below(&self.rng, 16) {
             0..=5 => self.acquire(id),
             6..=8 => self.poll_waiter(),
             9..=10 => self.leave(),
@@ -153,7 +153,7 @@ impl Schedule {
 
     fn acquire(&mut self, id: u64) {
         let model = &mut self.model;
-        let priority = Priority::ALL[Self::below(&self.rng, 4) as usize];
+        let priority = Priority::ALL[Self::random_below(&self.rng, 4) as usize];
         let by_priority = model.config.by_priority;
         let level = if by_priority {
             priority
@@ -196,7 +196,7 @@ impl Schedule {
     fn any_waiter(&mut self) -> Option<Waiter> {
         let count = self.waiters.len() as u64;
         (count > 0).then(|| {
-            let at = Self::below(&self.rng, count) as usize;
+            let at = Self::random_below(&self.rng, count) as usize;
             self.waiters.remove(at)
         })
     }
@@ -289,9 +289,9 @@ impl Schedule {
 
 #[test]
 fn random_schedules_match_the_model() {
-    let one = std::env::var("MAINSTAY_SEED").ok();
-    let one = one.map(|seed| seed.parse::<u64>().expect("MAINSTAY_SEED is a number"));
-    let seeds = one.map_or(0..SCHEDULES, |seed| seed..seed + 1);
+    let only_seed = std::env::var("MAINSTAY_SEED").ok();
+    let only_seed = only_seed.map(|seed| seed.parse::<u64>().expect("MAINSTAY_SEED is a number"));
+    let seeds = only_seed.map_or(0..SCHEDULES, |seed| seed..seed + 1);
     for seed in seeds {
         let ran = std::panic::catch_unwind(|| {
             let mut schedule = Schedule::new(seed);

@@ -14,16 +14,16 @@ use crate::time::{self, Timer};
 
 use super::adaptive::Measurement;
 use super::layer::Shared;
-use super::lease::Lease;
 use super::policy::{Expired, Wait};
+use super::shared_permit::PermitCell;
 use super::waiters::Ticket;
 
 /// The permit of one call in flight. It is released on drop.
 #[derive(Debug)]
 pub struct Permit {
-    tally: CallGuard<Shared, ShardedRef<Shared>>,
+    call_guard: CallGuard<Shared, ShardedRef<Shared>>,
     /// Only if the permit has other owners, or the call has a key. The lease then releases it.
-    lease: Option<Arc<Lease>>,
+    cell: Option<Arc<PermitCell>>,
 }
 
 impl Permit {
@@ -34,56 +34,56 @@ impl Permit {
         reason = "a permit that is returned in memory must be copied"
     )]
     pub(super) fn new(
-        tally: CallGuard<Shared, ShardedRef<Shared>>,
-        lease: Option<Arc<Lease>>,
+        call_guard: CallGuard<Shared, ShardedRef<Shared>>,
+        cell: Option<Arc<PermitCell>>,
     ) -> Self {
-        if let Some(lease) = &lease {
-            lease.set_permit();
+        if let Some(cell) = &cell {
+            cell.set_permit();
         }
-        let permit = Self { tally, lease };
-        permit.tally.in_flight.increment(1.0);
+        let permit = Self { call_guard, cell };
+        permit.call_guard.in_flight.increment(1.0);
         permit
     }
 
     /// Creates the stand-in for a call that passes only because of a trial. Its lease has no
     /// permit, so nothing is released.
-    pub(super) const fn empty(
-        tally: CallGuard<Shared, ShardedRef<Shared>>,
-        lease: Arc<Lease>,
+    pub(super) const fn for_dry_run(
+        call_guard: CallGuard<Shared, ShardedRef<Shared>>,
+        cell: Arc<PermitCell>,
     ) -> Self {
         Self {
-            tally,
-            lease: Some(lease),
+            call_guard,
+            cell: Some(cell),
         }
     }
 
     /// Records that the call has its response.
     #[inline]
-    pub(super) fn responded(&self) {
-        if let Some(lease) = &self.lease {
-            lease.set_response();
+    pub(super) fn record_response(&self) {
+        if let Some(cell) = &self.cell {
+            cell.set_response();
         }
     }
 
     /// Returns a reference through which the time limit of a response body releases this permit.
     #[cfg(feature = "http")]
-    pub(crate) fn of_body(&mut self) -> super::BodyPermit {
-        let lease = self.lease.get_or_insert_with(|| {
-            let lease = Lease::new(self.tally.shared().clone(), None);
-            lease.set_permit();
-            lease.set_response();
-            lease
+    pub(crate) fn body_permit(&mut self) -> super::BodyPermit {
+        let cell = self.cell.get_or_insert_with(|| {
+            let cell = PermitCell::new(self.call_guard.shared().clone(), None);
+            cell.set_permit();
+            cell.set_response();
+            cell
         });
-        super::BodyPermit(Arc::downgrade(lease))
+        super::BodyPermit(Arc::downgrade(cell))
     }
 }
 
 impl Drop for Permit {
     #[inline]
     fn drop(&mut self) {
-        match &self.lease {
-            None => self.tally.release(),
-            Some(lease) => lease.end_call(),
+        match &self.cell {
+            None => self.call_guard.release(),
+            Some(cell) => cell.end_call(),
         }
     }
 }
@@ -119,16 +119,16 @@ pub(super) struct Admitted {
     pub(super) permit: Permit,
     /// Only if the limit is adaptive.
     pub(super) measurement: Option<Measurement>,
-    cutoff: DeadlineTimer,
+    deadline_timer: DeadlineTimer,
 }
 
 impl Admitted {
     #[inline]
     pub(super) fn new(permit: Permit, deadline: Deadline, may_upload: bool) -> Self {
-        let shared = permit.tally.shared();
+        let shared = permit.call_guard.shared();
         Self {
             measurement: Measurement::start(shared, may_upload),
-            cutoff: shared
+            deadline_timer: shared
                 .stack_deadline
                 .deadline_timer(|| Some(deadline), shared.calls()),
             permit,
@@ -143,50 +143,50 @@ impl AdmissionGuard for Admitted {
 
     #[inline]
     fn call_guard(&mut self) -> &mut CallGuard<Shared, ShardedRef<Shared>> {
-        &mut self.permit.tally
+        &mut self.permit.call_guard
     }
 
     #[inline]
     fn resume(&self) {
-        if self.permit.tally.shedder.measures_lag() {
+        if self.permit.call_guard.shedder.measures_lag() {
             super::lag::resume();
         }
     }
 
     #[inline]
     fn deadline_timer(&mut self) -> Option<&mut DeadlineTimer> {
-        Some(&mut self.cutoff)
+        Some(&mut self.deadline_timer)
     }
 
     fn has_deadline(&self) -> bool {
-        let shared = &self.permit.tally;
-        let is_enforced = shared.semaphore.is_enabled() && !shared.trial.is_on();
+        let shared = &self.permit.call_guard;
+        let is_enforced = shared.semaphore.is_enabled() && !shared.dry_run.is_on();
         is_enforced || shared.stack_deadline.is_linked()
     }
 }
 
 /// A place in the queue. It is released on drop.
 #[derive(Debug)]
-pub(super) struct QueuePlace {
+pub(super) struct QueueEntry {
     ticket: Option<Ticket>,
-    lease: Option<Arc<Lease>>,
-    tally: CallGuard<Shared, ShardedRef<Shared>>,
+    cell: Option<Arc<PermitCell>>,
+    call_guard: CallGuard<Shared, ShardedRef<Shared>>,
 }
 
-impl QueuePlace {
+impl QueueEntry {
     pub(super) fn new(
         ticket: Ticket,
-        tally: CallGuard<Shared, ShardedRef<Shared>>,
-        lease: Option<Arc<Lease>>,
+        call_guard: CallGuard<Shared, ShardedRef<Shared>>,
+        cell: Option<Arc<PermitCell>>,
     ) -> Self {
         let ticket = Some(ticket);
-        let place = Self {
+        let entry = Self {
             ticket,
-            lease,
-            tally,
+            cell,
+            call_guard,
         };
-        place.tally.waiting.increment(1.0);
-        place
+        entry.call_guard.waiting.increment(1.0);
+        entry
     }
 
     /// Waits until the call has its permit, or the wait has ended.
@@ -202,13 +202,13 @@ impl QueuePlace {
             timer.as_mut().poll_fired(cx).map(|()| None)
         });
         let (permit, now) = (permit.await, time::now());
-        self.tally.wait_time.record(wait.elapsed(now));
+        self.call_guard.wait_time.record(wait.elapsed(now));
         let Some(mut permit) = permit else {
-            return Err(reject(&mut self.tally, wait.expire(now)));
+            return Err(reject(&mut self.call_guard, wait.expire(now)));
         };
         match wait.admit(now) {
             None => Ok(permit),
-            Some(expired) => Err(reject(&mut permit.tally, expired)),
+            Some(expired) => Err(reject(&mut permit.call_guard, expired)),
         }
     }
 
@@ -216,27 +216,27 @@ impl QueuePlace {
     /// registers `waker`, which is woken when the permit is granted.
     fn take_permit(&mut self, waker: &Waker) -> Option<Permit> {
         let ticket = self.ticket.as_ref()?;
-        if !self.tally.semaphore.take_grant(ticket, waker) {
+        if !self.call_guard.semaphore.take_grant(ticket, waker) {
             return None;
         }
         self.ticket = None;
-        let permit = Permit::new(self.tally.transfer(), self.lease.take());
-        self.tally.waiting.decrement(1.0);
+        let permit = Permit::new(self.call_guard.transfer(), self.cell.take());
+        self.call_guard.waiting.decrement(1.0);
         Some(permit)
     }
 }
 
-impl Drop for QueuePlace {
+impl Drop for QueueEntry {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket.take() {
-            self.tally.semaphore.leave(ticket);
-            self.tally.waiting.decrement(1.0);
+            self.call_guard.semaphore.leave(ticket);
+            self.call_guard.waiting.decrement(1.0);
         }
     }
 }
 
-fn reject(tally: &mut CallGuard<Shared, ShardedRef<Shared>>, expired: Expired) -> Rejection {
-    let mut reject = |kind| tally.reject(kind, Executed::No);
+fn reject(call_guard: &mut CallGuard<Shared, ShardedRef<Shared>>, expired: Expired) -> Rejection {
+    let mut reject = |kind| call_guard.reject(kind, Executed::No);
     match expired {
         Expired::Queue { retry_hint } => reject(Kind::QueueTimeout).with_retry_after(retry_hint),
         Expired::Deadline { limit, elapsed } => {
@@ -251,8 +251,8 @@ mod tests {
 
     #[test]
     fn permit_can_move_between_threads() {
-        fn anywhere<T: Send + Sync + std::fmt::Debug + 'static>() {}
-        anywhere::<Permit>();
+        fn assert_thread_safe<T: Send + Sync + std::fmt::Debug + 'static>() {}
+        assert_thread_safe::<Permit>();
     }
 
     #[test]

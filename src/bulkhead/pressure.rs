@@ -9,17 +9,17 @@ use std::time::Duration;
 
 /// Pressure counts for these times from the start of its call, and from its end. They are those of
 /// `failure_history.rs`.
-pub(super) const REMEMBERED: Duration = Duration::from_secs(55);
-const QUIET: Duration = Duration::from_secs(25);
+pub(super) const TTL_FROM_START: Duration = Duration::from_secs(55);
+const TTL_FROM_END: Duration = Duration::from_secs(25);
 
 /// Calls are delayed if they take this multiple of the baseline. Behind a limit that is needed,
 /// they take about 2.5 times as long.
-const DELAYED: f64 = 2.0;
+const DELAY_RATIO: f64 = 2.0;
 /// In an overload of a tenth, a limit that has just grown is reached again after this many calls
 /// one after the other.
-const CYCLE: f64 = 20.0;
+const LATENCIES_TO_REFILL: f64 = 20.0;
 /// The weight of one success in the recent duration.
-const WEIGHT: f64 = 0.1;
+const SMOOTHING_WEIGHT: f64 = 0.1;
 
 /// Times count from any fixed instant.
 #[derive(Debug, Default)]
@@ -29,15 +29,16 @@ pub(super) struct Pressure {
     /// The last time at which the limit was reached or lowered.
     last_full: Option<Duration>,
     /// The moving mean of the square roots of the durations of successes, in seconds.
-    recent_root: f64,
+    mean_sqrt_latency: f64,
 }
 
 impl Pressure {
     /// A limit that is in constant use is kept. With long calls, it takes minutes to grow back into
     /// the queue. `is_busy` is true if over a quarter of it is used.
     pub(super) fn has_expired(&self, is_busy: bool, now: Duration) -> bool {
-        let cycle = (CYCLE * self.recent_root.powi(2)).max(QUIET.as_secs_f64());
-        let is_recent = |full| now.saturating_sub(full).as_secs_f64() < cycle;
+        let refill_seconds =
+            (LATENCIES_TO_REFILL * self.mean_sqrt_latency.powi(2)).max(TTL_FROM_END.as_secs_f64());
+        let is_recent = |full| now.saturating_sub(full).as_secs_f64() < refill_seconds;
         let is_in_use = is_busy && self.last_full.is_some_and(is_recent);
         !is_in_use && self.expires.is_some_and(|expires| expires <= now)
     }
@@ -47,24 +48,24 @@ impl Pressure {
     }
 
     /// Records that the calls since `began` have lowered the limit.
-    pub(super) fn record_fall(&mut self, began: Duration, now: Duration) {
+    pub(super) fn record_decrease(&mut self, began: Duration, now: Duration) {
         self.record_full(now);
-        self.expires = self.expires.max(Some(began.saturating_add(REMEMBERED)));
+        self.expires = self.expires.max(Some(began.saturating_add(TTL_FROM_START)));
     }
 
     pub(super) fn record_overload(&mut self, began: Duration, now: Duration) {
         let expires = began
-            .saturating_add(REMEMBERED)
-            .max(now.saturating_add(QUIET));
+            .saturating_add(TTL_FROM_START)
+            .max(now.saturating_add(TTL_FROM_END));
         self.expires = self.expires.max(Some(expires));
     }
 
     /// Records a success. The baseline is in seconds.
     pub(super) fn record_success(&mut self, began: Duration, baseline: Option<f64>, now: Duration) {
         let root = now.saturating_sub(began).as_secs_f64().sqrt();
-        self.recent_root += WEIGHT * (root - self.recent_root);
-        let shortest_root = self.recent_root.min(root);
-        let is_delayed = baseline.is_some_and(|it| shortest_root.powi(2) > DELAYED * it);
+        self.mean_sqrt_latency += SMOOTHING_WEIGHT * (root - self.mean_sqrt_latency);
+        let shortest_root = self.mean_sqrt_latency.min(root);
+        let is_delayed = baseline.is_some_and(|it| shortest_root.powi(2) > DELAY_RATIO * it);
         if is_delayed && self.last_full >= Some(began) {
             self.record_overload(began, now);
         }

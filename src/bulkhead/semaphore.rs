@@ -96,7 +96,7 @@ impl Semaphore {
             config, waiters, ..
         } = &mut *state;
         let level = config.level(priority);
-        if waiters.waiting() >= config.queue_for(level) {
+        if waiters.waiting() >= config.queue_limit_for(level) {
             return AcquireResult::Full {
                 retry_hint: config.retry_hint,
             };
@@ -105,7 +105,7 @@ impl Semaphore {
             return AcquireResult::Permit;
         }
         let settings = WaitSettings {
-            max_wait: config.wait_behind(waiters.backlog(level, now)),
+            max_wait: config.max_wait_for(waiters.backlog(level, now)),
             retry_hint: config.retry_hint,
         };
         AcquireResult::Queued(waiters.push(level, now), settings)

@@ -14,10 +14,10 @@ use crate::telemetry::{CallGuard, End, Metered as _};
 use crate::time;
 
 use super::layer::Shared;
-use super::lease::Lease;
-use super::permit::{Admitted, Permit, QueuePlace};
+use super::permit::{Admitted, Permit, QueueEntry};
 use super::policy::Wait;
 use super::semaphore::{AcquireResult, Arrival};
+use super::shared_permit::PermitCell;
 use super::shedder::Call;
 use super::{Hold, ResponseFuture, SharedPermit, UntilResponse};
 
@@ -48,27 +48,27 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         X: CallContext<Req>,
     {
         let _deadline = self.shared.stack_deadline.enter();
-        let mut tally = CallGuard::start(&*self.shared);
+        let mut call_guard = CallGuard::start(&*self.shared);
         let semaphore = &self.shared.semaphore;
         let adaptive = &self.shared.adaptive;
-        let was_trial = self.shared.trial.is_on();
-        if was_trial {
-            self.shared.trial.count_call();
+        let was_dry_run = self.shared.dry_run.is_on();
+        if was_dry_run {
+            self.shared.dry_run.count_call();
         }
         // A verdict may come from the settings before or after a change.
-        let is_dry_run = || was_trial || self.shared.trial.is_on();
-        let key = self.take_key(was_trial);
+        let is_dry_run = || was_dry_run || self.shared.dry_run.is_on();
+        let key = self.take_key(was_dry_run);
         let deadline = self.context.deadline(&request).unwrap_or(Deadline::NEVER);
         if let Err(rejection) = self.check(&request, deadline, key) {
             if is_dry_run() {
-                self.shared.trial.count_rejection(rejection.kind(), key);
-                let tally = tally.into_owned(self.shared.hold());
-                return self.pass_without_permit(request, deadline, tally, None);
+                self.shared.dry_run.count_rejection(rejection.kind(), key);
+                let call_guard = call_guard.into_owned(self.shared.hold());
+                return self.pass_without_permit(request, deadline, call_guard, None);
             }
-            tally.end(End::Rejected(rejection.kind()));
+            call_guard.end(End::Rejected(rejection.kind()));
             return Admission::rejected(rejection);
         }
-        let lease = (key.is_some() || self.attaches).then(|| self.lease(&mut request, key));
+        let cell = (key.is_some() || self.attaches).then(|| self.new_cell(&mut request, key));
         let arrival = || Arrival {
             now: time::now(),
             priority: self.context.priority(&request).unwrap_or_default(),
@@ -79,29 +79,30 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
             && !matches!(method(), "GET" | "HEAD");
         match semaphore.acquire(arrival) {
             AcquireResult::Permit => {
-                let permit = Permit::new(tally.into_owned(self.shared.hold()), lease);
+                let permit = Permit::new(call_guard.into_owned(self.shared.hold()), cell);
                 let admitted = Admitted::new(permit, deadline, may_upload);
                 Admission::now(&mut self.inner, request, deadline, admitted)
             }
             AcquireResult::Queued(ticket, settings) => {
-                let place = QueuePlace::new(ticket, tally.into_owned(self.shared.hold()), lease);
-                adaptive.widen_if_stalled(semaphore);
+                let entry =
+                    QueueEntry::new(ticket, call_guard.into_owned(self.shared.hold()), cell);
+                adaptive.raise_if_stalled(semaphore);
                 let now = time::now();
                 let wait = Wait::for_permit(now, deadline, settings);
-                let turn = async move {
-                    let permit = place.wait(wait).await?;
+                let admitted = async move {
+                    let permit = entry.wait(wait).await?;
                     Ok(Admitted::new(permit, deadline, may_upload))
                 };
-                Admission::later(self.inner.clone(), request, now, deadline, turn)
+                Admission::later(self.inner.clone(), request, now, deadline, admitted)
             }
             AcquireResult::Full { .. } if is_dry_run() => {
-                self.shared.trial.count_rejection(Kind::BulkheadFull, key);
-                let tally = tally.into_owned(self.shared.hold());
-                self.pass_without_permit(request, deadline, tally, lease)
+                self.shared.dry_run.count_rejection(Kind::BulkheadFull, key);
+                let call_guard = call_guard.into_owned(self.shared.hold());
+                self.pass_without_permit(request, deadline, call_guard, cell)
             }
             AcquireResult::Full { retry_hint } => {
-                adaptive.widen_if_stalled(semaphore);
-                let rejection = tally.reject(Kind::BulkheadFull, Executed::No);
+                adaptive.raise_if_stalled(semaphore);
+                let rejection = call_guard.reject(Kind::BulkheadFull, Executed::No);
                 Admission::rejected(rejection.with_retry_after(retry_hint))
             }
         }
@@ -138,7 +139,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
             .shedder
             .check(&call, semaphore, shared.labels())
             .map_err(|(shed, retry_hint)| {
-                shared.adaptive.widen_if_stalled(semaphore);
+                shared.adaptive.raise_if_stalled(semaphore);
                 shared
                     .calls()
                     .rejection(shed.kind(), Executed::No)
@@ -158,16 +159,16 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
 
     /// Creates the lease of a call, and attaches it to the request if the layer does that.
     #[inline]
-    fn lease<Req>(&self, request: &mut Req, key: Option<CallerKey>) -> Arc<Lease>
+    fn new_cell<Req>(&self, request: &mut Req, key: Option<CallerKey>) -> Arc<PermitCell>
     where
         X: CallContext<Req>,
     {
-        let lease = Lease::new(self.shared.hold(), key);
+        let cell = PermitCell::new(self.shared.hold(), key);
         if self.attaches {
             self.context
-                .attach_value(request, SharedPermit(Arc::clone(&lease)));
+                .attach_value(request, SharedPermit(Arc::clone(&cell)));
         }
-        lease
+        cell
     }
 
     /// Runs a call that a trial would have rejected. Like a rejected call, it has no permit and
@@ -177,16 +178,16 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         &mut self,
         mut request: Req,
         deadline: Deadline,
-        tally: CallGuard<Shared, ShardedRef<Shared>>,
-        lease: Option<Arc<Lease>>,
+        call_guard: CallGuard<Shared, ShardedRef<Shared>>,
+        cell: Option<Arc<PermitCell>>,
     ) -> Admission<S, Req, Admitted>
     where
         S: Service<Req, Error: StackError> + Clone,
         X: CallContext<Req>,
     {
-        let lease = lease.unwrap_or_else(|| self.lease(&mut request, None));
-        lease.release_key();
-        let admitted = Admitted::new(Permit::empty(tally, lease), deadline, false);
+        let cell = cell.unwrap_or_else(|| self.new_cell(&mut request, None));
+        cell.release_key();
+        let admitted = Admitted::new(Permit::for_dry_run(call_guard, cell), deadline, false);
         Admission::now(&mut self.inner, request, deadline, admitted)
     }
 }

@@ -17,26 +17,26 @@ use super::semaphore::Semaphore;
 use super::{BulkheadConfig, lag};
 
 /// The default of `max_lag` in the stack of a server.
-const SERVER_LAG: Duration = Duration::from_secs(2);
+const SERVER_MAX_LAG: Duration = Duration::from_secs(2);
 
 /// A deadline does not lower the limit below this. A healthy runtime has shorter lags all the time.
-const LEAST_LAG: Duration = Duration::from_millis(100);
+const MIN_LAG_LIMIT: Duration = Duration::from_millis(100);
 
 /// The shortest time for which the limit stays halved after a rejection.
-const OVERLOAD_LASTS: Duration = Duration::from_secs(1);
+const MIN_OVERLOAD_TIME: Duration = Duration::from_secs(1);
 
 /// The time for which the status page shows a rejection by lag.
-const SHOWN_FOR: Duration = Duration::from_secs(10);
+const LAG_SHOWN_FOR: Duration = Duration::from_secs(10);
 
 /// Why a call is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shed {
+pub(super) enum ShedReason {
     Lag,
     Priority,
     Key,
 }
 
-impl Shed {
+impl ShedReason {
     pub(super) const fn kind(self) -> Kind {
         match self {
             Self::Lag | Self::Priority => Kind::BulkheadFull,
@@ -71,7 +71,7 @@ pub(super) struct Shedder {
     /// A copy of the semaphore's settings that needs no lock.
     config: Settings<BulkheadConfig>,
     overload: Lock<Overload>,
-    keys: Lock<Keys>,
+    keys: Lock<KeyCounts>,
     has_warned_of_keys: Toggle,
     counters: OnceLock<Box<[Counter; 3]>>,
 }
@@ -79,7 +79,7 @@ pub(super) struct Shedder {
 impl Shedder {
     pub(super) fn new(config: &BulkheadConfig) -> Self {
         Self {
-            is_active: Toggle::new(config.sheds()),
+            is_active: Toggle::new(config.has_shedding_rule()),
             is_server: Toggle::new(false),
             measures_lag: Toggle::new(max_lag(config, false).is_some()),
             config: Settings::new(config.clone()),
@@ -94,7 +94,8 @@ impl Shedder {
         self.config.set(config.clone());
         let measures_lag = max_lag(config, self.is_server.is_on()).is_some();
         self.measures_lag.turn(measures_lag);
-        self.is_active.turn(config.sheds() || measures_lag);
+        self.is_active
+            .turn(config.has_shedding_rule() || measures_lag);
     }
 
     /// Gives `max_lag` the default of a server.
@@ -123,23 +124,23 @@ impl Shedder {
         &self,
         call: &Call<impl Fn() -> Priority>,
         semaphore: &Semaphore,
-        scope: &Labels,
-    ) -> Result<(), (Shed, Duration)> {
+        labels: &Labels,
+    ) -> Result<(), (ShedReason, Duration)> {
         let config = self.config.get();
-        let shed = if self.is_behind(&config, call) {
-            Shed::Lag
-        } else if config.keeps_permits() && semaphore.is_reserved_above((call.priority)()) {
-            Shed::Priority
+        let reason = if self.is_lagging(&config, call) {
+            ShedReason::Lag
+        } else if config.reserves_permits() && semaphore.is_reserved_above((call.priority)()) {
+            ShedReason::Priority
         } else if let Some(key) = call.key {
             if self.keys.lock().enter(key, &config) {
                 return Ok(());
             }
-            Shed::Key
+            ShedReason::Key
         } else {
             if config.key_concurrency.is_some() && !self.has_warned_of_keys.is_on() {
                 self.has_warned_of_keys.turn(true);
                 warning(
-                    scope,
+                    labels,
                     "`key_concurrency` does not apply to a call without a key",
                     format_args!("the key comes from a rate limit around the bulkhead"),
                 );
@@ -147,9 +148,9 @@ impl Shedder {
             return Ok(());
         };
         if !config.trial {
-            self.count(shed, scope);
+            self.count(reason, labels);
         }
-        Err((shed, config.retry_hint))
+        Err((reason, config.retry_hint))
     }
 
     /// Returns true if the user has set a limit for each key.
@@ -165,42 +166,43 @@ impl Shedder {
     /// Returns the lag at which the last call was rejected, if that was recently.
     pub(super) fn recent_lag(&self, now: Instant) -> Option<Duration> {
         let (at, lag) = self.overload.lock().last?;
-        (now.saturating_duration_since(at) < SHOWN_FOR).then_some(lag)
+        (now.saturating_duration_since(at) < LAG_SHOWN_FOR).then_some(lag)
     }
 
     /// Returns the highest number of calls that one key has in flight or in the queue.
-    pub(super) fn most_of_one_key(&self) -> Option<u32> {
+    pub(super) fn most_calls_of_one_key(&self) -> Option<u32> {
         self.keys.lock().calls.values().copied().max()
     }
 
-    fn is_behind(&self, config: &BulkheadConfig, call: &Call<impl Fn() -> Priority>) -> bool {
+    fn is_lagging(&self, config: &BulkheadConfig, call: &Call<impl Fn() -> Priority>) -> bool {
         let Some(max_lag) = max_lag(config, self.is_server.is_on()) else {
             return false;
         };
         let now = time::now();
-        lag::judge(now, |lag| {
+        lag::should_reject(now, |lag| {
             let limit = lag_limit(max_lag, call.deadline.remaining(now));
             // No call is rejected below a quarter of its limit, so healthy calls take no lock.
-            lag.age.max(lag.unseen).max(lag.admitted) > quarters(limit, 1)
+            lag.age.max(lag.carried_over).max(lag.admitted) > quarters(limit, 1)
                 && (self.overload.lock()).rejects(now, lag, limit, (call.priority)())
         })
     }
 
     #[cold]
-    fn count(&self, shed: Shed, scope: &Labels) {
-        let counter = |shed: Shed| {
-            scope.counter_by(
+    fn count(&self, reason: ShedReason, labels: &Labels) {
+        let counter = |reason: ShedReason| {
+            labels.counter_by(
                 "mainstay_bulkhead_shed_total",
                 "Calls that a bulkhead rejected before they asked for a permit, by reason.",
-                &[("reason", shed.label())],
+                &[("reason", reason.label())],
             )
         };
-        let all = || Box::new([Shed::Lag, Shed::Priority, Shed::Key].map(counter));
+        let all =
+            || Box::new([ShedReason::Lag, ShedReason::Priority, ShedReason::Key].map(counter));
         let [lag, priority, key] = &**self.counters.get_or_init(all);
-        match shed {
-            Shed::Lag => lag.increment(1),
-            Shed::Priority => priority.increment(1),
-            Shed::Key => key.increment(1),
+        match reason {
+            ShedReason::Lag => lag.increment(1),
+            ShedReason::Priority => priority.increment(1),
+            ShedReason::Key => key.increment(1),
         }
     }
 }
@@ -214,14 +216,14 @@ pub(super) struct Call<P> {
 
 /// Returns the limit of the lag, or `None` if the layer does not measure it.
 fn max_lag(config: &BulkheadConfig, is_server: bool) -> Option<Duration> {
-    let max_lag = config.max_lag.or(is_server.then_some(SERVER_LAG))?;
+    let max_lag = config.max_lag.or(is_server.then_some(SERVER_MAX_LAG))?;
     (config.enabled && max_lag != Duration::MAX).then_some(max_lag)
 }
 
 /// Returns the lag at which shedding starts for a call of normal priority. A request waits about as
 /// long in the kernel as in the runtime, so a lag of half its time makes it late.
 fn lag_limit(max_lag: Duration, time_left: Duration) -> Duration {
-    max_lag.min(quarters(time_left, 2).max(LEAST_LAG))
+    max_lag.min(quarters(time_left, 2).max(MIN_LAG_LIMIT))
 }
 
 fn quarters(time: Duration, count: u32) -> Duration {
@@ -239,14 +241,17 @@ struct Overload {
 
 impl Overload {
     fn rejects(&mut self, now: Instant, lag: Reading, limit: Duration, level: Priority) -> bool {
-        let lasts = OVERLOAD_LASTS.max(limit.saturating_mul(2));
-        let is_recent = |(at, _)| now.saturating_duration_since(at) < lasts;
+        let overload_time = MIN_OVERLOAD_TIME.max(limit.saturating_mul(2));
+        let is_recent = |(at, _)| now.saturating_duration_since(at) < overload_time;
         let (lag, limit) = if self.last.is_some_and(is_recent) {
             // An estimate rejects calls only in an overload that was measured.
-            let unseen = quarters(lag.unseen, 2);
-            (lag.age.max(lag.admitted).max(unseen), quarters(limit, 2))
+            let carried_over = quarters(lag.carried_over, 2);
+            (
+                lag.age.max(lag.admitted).max(carried_over),
+                quarters(limit, 2),
+            )
         } else {
-            (lag.age.max(lag.unseen), limit)
+            (lag.age.max(lag.carried_over), limit)
         };
         let share = match level {
             Priority::Critical => 12,
@@ -264,36 +269,36 @@ impl Overload {
 
 /// The calls of each key that are in flight or wait. A key without calls has no entry.
 #[derive(Debug, Default)]
-struct Keys {
+struct KeyCounts {
     calls: HashMap<CallerKey, u32>,
-    seen: Seen,
+    seen: SeenKeys,
 }
 
 /// The keys that the layer has seen. A single key has no others to leave room for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Seen {
+enum SeenKeys {
     #[default]
     None,
     One(CallerKey),
     Several,
 }
 
-impl Keys {
+impl KeyCounts {
     /// Counts a call, unless its key is at its limit. Returns whether it did.
     fn enter(&mut self, key: CallerKey, config: &BulkheadConfig) -> bool {
-        let is_only = self.seen == Seen::None || self.seen == Seen::One(key);
+        let is_only = self.seen == SeenKeys::None || self.seen == SeenKeys::One(key);
         self.seen = if is_only {
-            Seen::One(key)
+            SeenKeys::One(key)
         } else {
-            Seen::Several
+            SeenKeys::Several
         };
         let calls = self.calls.entry(key).or_default();
         // A limit is at least 1, so a rejected key had its entry before.
-        let has_room = *calls < config.key_limit(is_only);
-        if has_room {
+        let is_below_limit = *calls < config.key_limit(is_only);
+        if is_below_limit {
             *calls = calls.saturating_add(1);
         }
-        has_room
+        is_below_limit
     }
 
     fn leave(&mut self, key: CallerKey) {

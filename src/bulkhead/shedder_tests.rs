@@ -5,14 +5,14 @@ use std::collections::VecDeque;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::lag::{Answer, Lag, STALL};
+use super::lag::{LagTracker, ProbeResult, STALL_THRESHOLD};
 use super::*;
 
 const MS: Duration = Duration::from_millis(1);
 
 /// The number of tasks after which tokio reads its sockets, if its queue is not empty before.
 const EVENT_INTERVAL: u32 = 61;
-const ADMISSION: Duration = Duration::from_micros(20);
+const ADMISSION_TIME: Duration = Duration::from_micros(20);
 
 struct Request {
     sent: Duration,
@@ -54,8 +54,8 @@ fn serve(requests: Vec<Request>, limit: Duration, wait: Option<Duration>) -> Res
     let (start, mut now) = (time::now(), Duration::ZERO);
     let (mut sockets, mut queue) = (VecDeque::from(requests), VecDeque::new());
     let mut timers = VecDeque::<(Duration, Request)>::new();
-    let (mut lag, mut overload) = (Lag::default(), Overload::default());
-    let (mut answer, mut results) = (Answer::default(), Vec::new());
+    let (mut lag, mut overload) = (LagTracker::default(), Overload::default());
+    let (mut last_probe, mut results) = (ProbeResult::default(), Vec::new());
     for tick in 0.. {
         if queue.is_empty() {
             let next = sockets.front().map(|request| request.sent);
@@ -71,11 +71,11 @@ fn serve(requests: Vec<Request>, limit: Duration, wait: Option<Duration>) -> Res
         }
         let at = start + now;
         match queue.pop_front().unwrap() {
-            Task::Probe(stamp) => (answer.stamp, answer.at) = (stamp, Some(at)),
+            Task::Probe(stamp) => (last_probe.stamp, last_probe.at) = (stamp, Some(at)),
             Task::Call(request) => {
-                let (reading, probe) = lag.arrive(at, false, answer);
+                let (reading, probe) = lag.record_call(at, false, last_probe);
                 queue.extend(probe.map(Task::Probe));
-                now += ADMISSION;
+                now += ADMISSION_TIME;
                 if overload.rejects(at, reading, limit, request.priority) {
                     results.push((request, None));
                     continue;
@@ -89,7 +89,7 @@ fn serve(requests: Vec<Request>, limit: Duration, wait: Option<Duration>) -> Res
                 }
             }
             Task::Resume(request) => {
-                queue.extend(lag.run(at, false, answer).map(Task::Probe));
+                queue.extend(lag.record_task(at, false, last_probe).map(Task::Probe));
                 now += request.work;
                 results.push((request, Some(now)));
             }
@@ -112,37 +112,47 @@ fn assert_served_well(results: &Results, time: Duration, case: &str) {
     assert!(share >= 90 && used >= 0.8, "{case}: {share} %, {used}");
 }
 
-fn percent(results: &Results, level: Priority) -> usize {
+fn percent_served(results: &Results, level: Priority) -> usize {
     let own = results.iter().filter(|(own, _)| own.priority == level);
     100 * own.clone().filter(|(_, end)| end.is_some()).count() / own.count()
 }
 
 /// The work of a call and the time of its caller.
-const KINDS: [(u32, u32); 4] = [(1, 200), (5, 300), (20, 500), (200, 5000)];
+const WORKLOADS: [(u32, u32); 4] = [(1, 200), (5, 300), (20, 500), (200, 5000)];
 
 #[test]
-fn overload_is_served_in_time_and_by_priority() {
+fn overload_keeps_responses_timely_and_respects_priority() {
     for seed in 100..105 {
-        for (work, time) in KINDS.map(|(work, time)| (work * MS, time * MS)) {
+        for (work, time) in WORKLOADS.map(|(work, time)| (work * MS, time * MS)) {
             for (load, critical) in [(1.3, 95), (2.0, 95), (4.0, 80)] {
                 let case = format!("seed {seed}, {work:?}, load {load}");
-                let results = serve(traffic(seed, work, load), lag_limit(SERVER_LAG, time), None);
+                let results = serve(
+                    traffic(seed, work, load),
+                    lag_limit(SERVER_MAX_LAG, time),
+                    None,
+                );
                 assert_served_well(&results, time, &case);
-                assert!(percent(&results, Priority::Critical) >= critical, "{case}");
-                let background = percent(&results, Priority::Background);
-                assert!(background < percent(&results, Priority::Normal), "{case}");
+                assert!(
+                    percent_served(&results, Priority::Critical) >= critical,
+                    "{case}"
+                );
+                let background = percent_served(&results, Priority::Background);
+                assert!(
+                    background < percent_served(&results, Priority::Normal),
+                    "{case}"
+                );
             }
         }
     }
 }
 
 #[test]
-fn overload_after_a_wait_is_served_in_time() {
+fn responses_stay_timely_if_handlers_compute_after_a_wait() {
     for seed in 100..105 {
         // With shorter work, the run would end soon after the start of the overload.
         for (work, time) in [(20 * MS, 500 * MS), (200 * MS, 5000 * MS)] {
             for wait in [Duration::ZERO, MS, 30 * MS] {
-                let limit = lag_limit(SERVER_LAG, time);
+                let limit = lag_limit(SERVER_MAX_LAG, time);
                 let results = serve(traffic(seed, work, 2.0), limit, Some(wait));
                 assert_served_well(&results, time, &format!("seed {seed}, {work:?}, {wait:?}"));
             }
@@ -151,20 +161,20 @@ fn overload_after_a_wait_is_served_in_time() {
 }
 
 #[test]
-fn half_the_capacity_loses_no_normal_call() {
+fn half_load_rejects_no_call_of_normal_priority() {
     for seed in 100..110 {
-        for (work, time) in KINDS.map(|(work, time)| (work * MS, time * MS)) {
+        for (work, time) in WORKLOADS.map(|(work, time)| (work * MS, time * MS)) {
             let mut requests = traffic(seed, work, 0.5);
             for request in &mut requests {
                 request.priority = Priority::Normal;
             }
             let results = serve(
                 requests,
-                lag_limit(SERVER_LAG, time),
+                lag_limit(SERVER_MAX_LAG, time),
                 (seed % 2 == 0).then_some(MS),
             );
             assert_eq!(
-                percent(&results, Priority::Normal),
+                percent_served(&results, Priority::Normal),
                 100,
                 "seed {seed}, {work:?}"
             );
@@ -181,7 +191,7 @@ fn single_stall_rejects_nothing() {
             requests[1000].work = stall;
             let results = serve(
                 requests,
-                lag_limit(SERVER_LAG, 500 * MS),
+                lag_limit(SERVER_MAX_LAG, 500 * MS),
                 (seed % 2 == 0).then_some(MS),
             );
             assert!(
@@ -194,38 +204,39 @@ fn single_stall_rejects_nothing() {
 
 #[test]
 fn stall_counts_only_if_it_repeats() {
-    let (start, mut lag) = (time::now(), Lag::default());
+    let (start, mut lag) = (time::now(), LagTracker::default());
     let mut at = |millis| {
-        lag.arrive(start + millis * MS, false, Answer::default())
+        lag.record_call(start + millis * MS, false, ProbeResult::default())
             .0
             .age
     };
     assert_eq!(at(0), Duration::ZERO);
-    assert_eq!(at(1000), STALL);
-    assert_eq!(at(4000), STALL + 1000 * MS);
-    assert_eq!(at(60_000), 2 * STALL + 1000 * MS);
+    assert_eq!(at(1000), STALL_THRESHOLD);
+    assert_eq!(at(4000), STALL_THRESHOLD + 1000 * MS);
+    assert_eq!(at(60_000), 2 * STALL_THRESHOLD + 1000 * MS);
 }
 
 #[test]
 fn task_that_never_yields_has_no_lag() {
-    let (start, mut lag) = (time::now(), Lag::default());
+    let (start, mut lag) = (time::now(), LagTracker::default());
     for call in 0..100 {
-        let (lag, probe) = lag.arrive(start + call * 20 * MS, call > 0, Answer::default());
+        let (lag, probe) =
+            lag.record_call(start + call * 20 * MS, call > 0, ProbeResult::default());
         assert_eq!((lag.age, probe.is_some()), (Duration::ZERO, call == 0));
     }
 }
 
 #[test]
-fn deadline_lowers_the_limit_to_half_its_time() {
+fn deadline_lowers_lag_limit_to_half_the_remaining_time() {
     for (time, limit) in [(0, 100), (150, 100), (500, 250), (60_000, 2000)] {
-        assert_eq!(lag_limit(SERVER_LAG, time * MS), limit * MS);
+        assert_eq!(lag_limit(SERVER_MAX_LAG, time * MS), limit * MS);
     }
-    assert_eq!(lag_limit(SERVER_LAG, Duration::MAX), SERVER_LAG);
+    assert_eq!(lag_limit(SERVER_MAX_LAG, Duration::MAX), SERVER_MAX_LAG);
     assert_eq!(lag_limit(20 * MS, 500 * MS), 20 * MS);
 }
 
 #[test]
-fn limit_is_whole_again_after_an_overload() {
+fn lag_limit_is_restored_after_an_overload() {
     let (start, mut overload) = (time::now(), Overload::default());
     let mut rejects = |at, age| {
         let lag = Reading {
@@ -242,7 +253,7 @@ fn limit_is_whole_again_after_an_overload() {
 #[test]
 fn keys_without_calls_take_no_memory() {
     let (mut keys, config) = (
-        Keys::default(),
+        KeyCounts::default(),
         BulkheadConfig::default().key_concurrency(1),
     );
     for key in (0..100).map(CallerKey) {

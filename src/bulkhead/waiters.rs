@@ -78,7 +78,7 @@ impl Waiters {
 
     /// Adds a call behind all others of its level.
     pub(super) fn push(&mut self, level: Priority, now: Instant) -> Ticket {
-        let index = self.free_slot();
+        let index = self.allocate_slot();
         for behind in Priority::ALL.into_iter().filter(|each| *each <= level) {
             self.list(behind).backlog_since.get_or_insert(now);
         }
@@ -119,7 +119,7 @@ impl Waiters {
                 false
             }
             Some(SlotState::Granted) => {
-                self.free_up(ticket.index);
+                self.release_slot(ticket.index);
                 true
             }
             Some(SlotState::Free { .. }) | None => false,
@@ -137,7 +137,7 @@ impl Waiters {
             Some(SlotState::Granted) => true,
             Some(SlotState::Free { .. }) | None => return false,
         };
-        self.free_up(ticket.index);
+        self.release_slot(ticket.index);
         granted
     }
 
@@ -161,7 +161,7 @@ impl Waiters {
         (slot.generation == ticket.generation).then_some(&mut slot.state)
     }
 
-    fn free_slot(&mut self) -> u32 {
+    fn allocate_slot(&mut self) -> u32 {
         let reused = self.free;
         if let Some(index) = reused {
             if let Some(SlotState::Free { next }) = self.slot(index).map(|slot| &slot.state) {
@@ -177,7 +177,7 @@ impl Waiters {
         index
     }
 
-    fn free_up(&mut self, index: u32) {
+    fn release_slot(&mut self, index: u32) {
         let next = self.free.replace(index);
         if let Some(slot) = self.slot(index) {
             slot.generation = slot.generation.wrapping_add(1);

@@ -5,25 +5,25 @@
 use std::time::Duration;
 
 use super::Signal;
-use super::growth::Batch;
+use super::growth::CallGroup;
 
 /// Shorter calls count with this duration, because they vary with the scheduler.
-const FAST: Duration = Duration::from_millis(1);
+const MIN_LATENCY: Duration = Duration::from_millis(1);
 /// Each half of a window takes calls for at least this time, and until it has this number. So a
 /// short pause of the service does not fill a window, and its mean is within about a third.
-const HALF: Duration = Duration::from_millis(125);
-pub(super) const HALF_CALLS: u32 = 25;
+const HALF_MIN_TIME: Duration = Duration::from_millis(125);
+pub(super) const HALF_MIN_CALLS: u32 = 25;
 /// The mean of fewer results is chance.
 pub(super) const MIN_RESULTS: u32 = 10;
 /// One call in this many is an exception: a window does not wait for it, and it may time out.
-const FEW: u32 = 10;
+const CALLS_PER_OUTLIER: u32 = 10;
 /// The shortest wait for the other calls, some of which may never end. It is twice the default
 /// timeout.
-const MIN_PATIENCE: Duration = Duration::from_secs(60);
+const MIN_RESULT_WAIT: Duration = Duration::from_secs(60);
 /// A window waits this multiple of the time that the last one needed, so it follows longer calls.
-const PATIENCE: u32 = 2;
+const RESULT_WAIT_FACTOR: u32 = 2;
 /// The standard errors on each side of a 95 % confidence interval.
-const ERRORS: f64 = 2.0;
+const STANDARD_ERRORS: f64 = 2.0;
 
 /// A measured call. It is small, because it is a part of the future of every call.
 #[derive(Clone, Copy, Debug)]
@@ -32,13 +32,13 @@ pub(crate) struct Sample {
     /// In nanoseconds.
     began: u64,
     in_flight: u32,
-    place: Place,
+    position: Position,
     /// True if the call may wait for the body of its request.
     pub(crate) may_upload: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
+enum Position {
     /// The window was closed.
     Outside,
     /// One of the first [`MIN_RESULTS`] calls of the first half.
@@ -54,7 +54,7 @@ impl Sample {
             window: 0,
             began: u64::try_from(now.as_nanos()).unwrap_or(u64::MAX),
             in_flight: 0,
-            place: Place::Outside,
+            position: Position::Outside,
             may_upload: false,
         }
     }
@@ -65,7 +65,9 @@ impl Sample {
 
     /// Returns the duration of a call that ends at `now`, in seconds.
     pub(super) fn seconds(self, now: Duration) -> f64 {
-        now.saturating_sub(self.began()).max(FAST).as_secs_f64()
+        now.saturating_sub(self.began())
+            .max(MIN_LATENCY)
+            .as_secs_f64()
     }
 }
 
@@ -76,21 +78,21 @@ pub(super) struct Window {
     pub(super) opened: Duration,
     /// The time since which the window takes no further calls.
     closed: Option<Duration>,
-    /// The longest wait for its calls, unless that is below [`MIN_PATIENCE`].
-    patience: Duration,
+    /// The longest wait for its calls, unless that is below [`MIN_RESULT_WAIT`].
+    result_wait: Duration,
     calls: u32,
     calls_in_second_half: u32,
     ended: u32,
     last_end: Duration,
     successes: u32,
     overloads: u32,
-    pub(super) most_in_flight: u32,
+    pub(super) max_in_flight: u32,
     sum_in_flight: f64,
     /// The sums of the durations of the successes, and of their square roots.
     sum_seconds: f64,
     sum_roots: f64,
-    pub(super) early: Batch,
-    pub(super) halves: [Batch; 2],
+    pub(super) early: CallGroup,
+    pub(super) halves: [CallGroup; 2],
 }
 
 impl Window {
@@ -103,7 +105,9 @@ impl Window {
             self.last_end
         };
         Self {
-            patience: needed.saturating_sub(self.opened).saturating_mul(PATIENCE),
+            result_wait: needed
+                .saturating_sub(self.opened)
+                .saturating_mul(RESULT_WAIT_FACTOR),
             number: self.number.wrapping_add(1),
             opened: now,
             ..Self::default()
@@ -111,9 +115,9 @@ impl Window {
     }
 
     /// Returns a window that follows this one, and inherits nothing.
-    pub(super) fn after_pause(&self, now: Duration) -> Self {
+    pub(super) fn next_after_pause(&self, now: Duration) -> Self {
         Self {
-            patience: Duration::ZERO,
+            result_wait: Duration::ZERO,
             ..self.next(now)
         }
     }
@@ -134,22 +138,22 @@ impl Window {
             return None;
         }
         self.calls = self.calls.saturating_add(1);
-        self.most_in_flight = self.most_in_flight.max(in_flight);
+        self.max_in_flight = self.max_in_flight.max(in_flight);
         self.sum_in_flight += f64::from(in_flight);
         let has_lasted = |time| is_short || now.saturating_sub(self.opened) >= time;
-        let is_in_second_half = self.calls > HALF_CALLS && has_lasted(HALF);
+        let is_in_second_half = self.calls > HALF_MIN_CALLS && has_lasted(HALF_MIN_TIME);
         let second = &mut self.calls_in_second_half;
         *second = second.saturating_add(is_in_second_half.into());
-        if *second >= HALF_CALLS && has_lasted(HALF.saturating_add(HALF)) {
+        if *second >= HALF_MIN_CALLS && has_lasted(HALF_MIN_TIME.saturating_add(HALF_MIN_TIME)) {
             self.closed = Some(now);
         }
         Some(Sample {
             window: self.number,
             in_flight,
-            place: match self.calls {
-                ..=MIN_RESULTS => Place::Early,
-                _ if is_in_second_half => Place::SecondHalf,
-                _ => Place::FirstHalf,
+            position: match self.calls {
+                ..=MIN_RESULTS => Position::Early,
+                _ if is_in_second_half => Position::SecondHalf,
+                _ => Position::FirstHalf,
             },
             ..Sample::outside(now)
         })
@@ -158,11 +162,11 @@ impl Window {
     /// Records the end of a call, unless it belongs to an earlier window.
     pub(super) fn end(&mut self, sample: Sample, signal: Signal, now: Duration) {
         let [first, second] = &mut self.halves;
-        let half = match sample.place {
+        let half = match sample.position {
             _ if sample.window != self.number => return,
-            Place::Outside => return,
-            Place::Early | Place::FirstHalf => first,
-            Place::SecondHalf => second,
+            Position::Outside => return,
+            Position::Early | Position::FirstHalf => first,
+            Position::SecondHalf => second,
         };
         (self.ended, self.last_end) = (self.ended.saturating_add(1), now);
         match signal {
@@ -172,7 +176,7 @@ impl Window {
                 self.sum_seconds += seconds;
                 self.sum_roots += seconds.sqrt();
                 half.add(sample.in_flight, seconds);
-                if sample.place == Place::Early {
+                if sample.position == Position::Early {
                     self.early.add(sample.in_flight, seconds);
                 }
             }
@@ -184,8 +188,8 @@ impl Window {
     /// Returns true once nine in ten calls have ended, or the patience has run out.
     pub(super) fn is_complete(&self, now: Duration) -> bool {
         self.closed.is_some_and(|closed| {
-            self.calls.saturating_sub(self.ended) <= self.calls / FEW
-                || now.saturating_sub(closed) >= self.patience.max(MIN_PATIENCE)
+            self.calls.saturating_sub(self.ended) <= self.calls / CALLS_PER_OUTLIER
+                || now.saturating_sub(closed) >= self.result_wait.max(MIN_RESULT_WAIT)
         })
     }
 
@@ -200,7 +204,7 @@ impl Window {
     }
 
     pub(super) const fn has_overloads(&self) -> bool {
-        self.overloads >= self.calls / FEW
+        self.overloads >= self.calls / CALLS_PER_OUTLIER
     }
 
     /// Returns true if both halves have a success within this duration.
@@ -214,7 +218,7 @@ impl Window {
         let count = f64::from(self.successes);
         let mean = self.sum_roots / count;
         let variance = (self.sum_seconds / count - mean * mean).max(0.0);
-        let error = (ERRORS * (variance / count).sqrt()).min(mean);
+        let error = (STANDARD_ERRORS * (variance / count).sqrt()).min(mean);
         let roots = [mean - error, mean, mean + error];
         (self.successes >= MIN_RESULTS).then(|| roots.map(|root| root * root))
     }

@@ -38,7 +38,7 @@ impl<B: Body> Hold<http::Response<B>> for UntilBodyEnd {
             let held = response
                 .extensions_mut()
                 .get_or_insert_default::<HeldPermits>();
-            let permit = permit.of_body();
+            let permit = permit.body_permit();
             if let Some(expires_at) = held.expires_at {
                 permit.release_at(expires_at);
             }

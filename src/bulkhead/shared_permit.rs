@@ -34,7 +34,7 @@ use super::layer::Shared;
 /// }
 /// ```
 #[derive(Clone, Debug)]
-pub struct SharedPermit(pub(super) Arc<Lease>);
+pub struct SharedPermit(pub(super) Arc<PermitCell>);
 
 impl SharedPermit {
     /// Holds the permit until all clones of this value are dropped, also after the response. Call
@@ -48,7 +48,7 @@ impl SharedPermit {
 
 /// The permit of one call and its place in the count of its key. Both are released on drop.
 #[derive(Debug)]
-pub(super) struct Lease {
+pub(super) struct PermitCell {
     shared: ShardedRef<Shared>,
     state: Lock<State>,
 }
@@ -63,7 +63,7 @@ struct State {
     timers: Vec<Pin<Box<Timer>>>,
 }
 
-impl Lease {
+impl PermitCell {
     /// Creates the lease of a call that has no permit yet. `key` is counted already.
     pub(super) fn new(shared: ShardedRef<Shared>, key: Option<CallerKey>) -> Arc<Self> {
         let state = Lock::new(State {
@@ -117,7 +117,7 @@ impl Lease {
     }
 }
 
-impl Drop for Lease {
+impl Drop for PermitCell {
     fn drop(&mut self) {
         self.release_if(|_| true);
     }
