@@ -29,7 +29,7 @@ impl Default for TimeoutConfig {
     }
 }
 
-/// The limit. See [`TimeoutConfig::limit`].
+/// The default settings with this [`limit`](TimeoutConfig::limit).
 impl From<Duration> for TimeoutConfig {
     fn from(limit: Duration) -> Self {
         Self::default().limit(limit)

@@ -34,8 +34,8 @@ enum State<F> {
     Rejected(Option<Rejection>),
 }
 
-/// Field order matters: `inner` is dropped first, so the call is counted after its inner future is
-/// gone.
+/// A call that has reached the inner service. Field order matters: `inner` is dropped first, so the
+/// call is counted after its inner future is gone.
 #[pin_project(PinnedDrop)]
 #[derive(Debug)]
 struct RunningCall<F> {
@@ -52,7 +52,7 @@ struct RunningCall<F> {
 enum Phase {
     Unpolled(Bounds),
     Pending(EffectiveLimit),
-    /// The request is being uploaded, which can move the end of the call.
+    /// The request body is being uploaded. Its progress determines when the call times out.
     Uploading(Arc<Progress>),
 }
 
@@ -142,7 +142,8 @@ impl<F> State<F> {
     /// Drops the inner future of a rejected call, and returns the rejection.
     #[cold]
     fn end_with(mut self: Pin<&mut Self>, rejection: Rejection) -> Rejection {
-        // A balancer counts this drop as a failure of the endpoint.
+        // Marks the drop below as caused by a timeout, so that an inner load balancer counts it as
+        // a failure of the endpoint.
         let _expired = rejection.limit_and_elapsed().map(|(_, it)| expire(it));
         self.set(Self::Rejected(None));
         rejection

@@ -2,7 +2,8 @@
 //!
 //! # Invariants
 //! - I1: a call ends at its limit or its deadline, whichever is earlier. Neither is ever extended.
-//! - I2: if both end at the same instant, the deadline is the reason, because the caller has left.
+//! - I2: if both end at the same instant, the deadline is the reason, because the caller has given
+//!   up.
 //! - I3: a limit or deadline beyond the range of the clock never ends a call.
 
 use std::time::Duration;
@@ -54,9 +55,9 @@ impl Bounds {
 /// The earlier of a call's limit and its deadline.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EffectiveLimit {
-    /// Counted from the first pending poll.
+    /// The time that the call may take, from its first pending poll.
     after: Duration,
-    /// The rejection when it ends the call.
+    /// The kind of rejection that the call gets when this time is up.
     kind: Kind,
 }
 
@@ -78,7 +79,8 @@ impl EffectiveLimit {
         time::after(started, self.after)
     }
 
-    /// Returns the reason for a call that was due to end at `ends` and was ended at `now`.
+    /// Returns the details for the rejection of a call that was due at `ends` and is ended at
+    /// `now`.
     #[must_use]
     pub(super) fn expire(self, ends: Instant, now: Instant) -> Expired {
         let late = now.saturating_duration_since(ends);

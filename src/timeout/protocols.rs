@@ -10,7 +10,7 @@ impl TimeoutLayer<Fixed, RequestContext> {
     /// Creates a timeout that also reads deadlines from the request's extensions; see
     /// [`RequestContext`].
     ///
-    /// The limit covers the upload and the response head together, unless
+    /// The limit covers the upload and the wait for the response headers together, unless
     /// [`while_uploading`](Self::while_uploading) is set. It does not cover the response body. For
     /// that, put a [`BodyTimeoutLayer`](crate::http::BodyTimeoutLayer) directly above this layer.
     ///
@@ -29,8 +29,8 @@ impl TimeoutLayer<Fixed, RequestContext> {
     /// Creates a timeout for gRPC. It also reads deadlines from the request's extensions; see
     /// [`RequestContext`].
     ///
-    /// The timeout ends with the head of the response. A service may send the head before its first
-    /// message, or together with it.
+    /// The limit applies until the response headers arrive. A service may send them before its
+    /// first message, or together with it.
     ///
     /// # Errors
     /// If a setting is out of range.

@@ -18,7 +18,7 @@ use super::policy::Bounds;
 /// Ends calls that take too long. Created by [`TimeoutLayer`](super::TimeoutLayer).
 #[derive(Clone, Debug)]
 // If `S::Error` cannot hold rejections, a call of a `Service` method fails to compile. The compiler
-// then quotes the next line, and gives no other hint at the cause.
+// then quotes the next line, so the comment on that line shows the user the fix.
 pub struct Timeout<S, L = Fixed, X = Ambient> /* needs S::Error: StackError (add error::layer() innermost) */
 {
     pub(super) inner: S,
@@ -63,7 +63,7 @@ impl<S, L, X> Timeout<S, L, X> {
         Some(Bounds::new(limit, deadline))
     }
 
-    /// Calls the inner service with the request that `send` returns.
+    /// Converts the request with `send`, and calls the inner service with the result.
     #[inline]
     pub(crate) fn call_mapped<Req, Sent>(
         &mut self,

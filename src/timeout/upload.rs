@@ -5,8 +5,8 @@
 //!
 //! # Invariants
 //! These add to the invariants in `policy.rs`.
-//! - I4: while the transport reads a request body, each piece gives the call another `idle`. The
-//!   limit applies before the first piece and after the last.
+//! - I4: while the transport reads a request body, each chunk restarts the `idle` limit. The normal
+//!   limit applies before the first chunk and after the last.
 //! - I5: if the sender of a body stalls, this does not count as a timeout of the service.
 
 use std::pin::Pin;
@@ -31,7 +31,8 @@ impl<S, L, X> Timeout<S, L, X> {
         &mut self.inner
     }
 
-    /// Calls the inner service with an upload. Its body reports the progress.
+    /// Calls the inner service with a request whose body reports its progress. `send` wraps the
+    /// body, and `idle` is the longest pause between chunks.
     pub(crate) fn upload<Req, Sent>(
         &mut self,
         request: Req,
@@ -60,7 +61,7 @@ impl<S, L, X> Timeout<S, L, X> {
 
 /// The progress of an upload. The request body reports it, and the response future reads it.
 ///
-/// The lock is held for a few instructions, once per piece of the body.
+/// The lock is held for a few instructions, once per chunk of the body.
 #[derive(Debug)]
 pub(crate) struct Progress {
     upload: Lock<Upload>,
@@ -72,7 +73,7 @@ impl Progress {
         Arc::new(Self { upload })
     }
 
-    /// Records that the transport took a piece of the body.
+    /// Records that the transport took a chunk of the body.
     pub(crate) fn record_chunk(&self) {
         self.set(BodyRead::Chunk);
     }
@@ -136,11 +137,11 @@ pub(super) fn poll_upload(
 enum BodyRead {
     /// The transport has not asked for the body yet.
     NotStarted,
-    /// The transport took a piece at this instant, and has not asked for the next.
+    /// The transport took a chunk at this instant, and has not asked for the next.
     Chunk(Instant),
-    /// The transport has waited since this instant for the sender's next piece.
+    /// The transport has waited since this instant for the sender's next chunk.
     WaitingForSender(Instant),
-    /// The transport took the last piece, or dropped the body, at this instant.
+    /// The transport took the last chunk, or dropped the body, at this instant.
     Finished(Instant),
 }
 
@@ -205,8 +206,8 @@ impl Upload {
         self.end(kind, limit, since, now)
     }
 
-    /// Returns when to check again, because progress of the body does not wake the call. Progress
-    /// after this check cannot end the call earlier than that.
+    /// Returns when to check again. Progress of the body does not wake the call, so the check comes
+    /// no later than the earliest timeout that new progress could cause.
     fn next_check(&self, now: Instant) -> Option<Instant> {
         match self.read {
             BodyRead::Finished(_) => None,
@@ -304,8 +305,8 @@ mod tests {
         }
     }
 
-    /// Progress of the body does not wake the call. So the next check must come before the earliest
-    /// possible end.
+    /// Progress of the body does not wake the call. So the next check must not come after the
+    /// earliest possible timeout.
     #[test]
     fn upload_is_checked_before_it_could_expire() {
         let now = time::now();
