@@ -14,11 +14,12 @@ use super::gradient::{Gradient, Sample, Signal};
 use super::layer::Shared;
 use super::semaphore::Semaphore;
 
-/// The time for which response bodies may hold all permits before the limit is doubled. No call is
-/// measured then, so nothing else would raise it.
+/// If response bodies hold all permits for this long, the limit is doubled. No call is measured
+/// during that time, so nothing else would raise the limit.
 const STALL_TIME: Duration = Duration::from_secs(1);
 
-/// The adaptive limit of a layer. Its lock is never held while that of the semaphore is taken.
+/// The adaptive limit of a layer. Lock order: never take the semaphore's lock while holding
+/// `state`.
 #[derive(Debug)]
 pub(super) struct Adaptive {
     enabled: Toggle,
@@ -31,7 +32,7 @@ pub(super) struct Adaptive {
 struct State {
     /// `None` while the limit is fixed.
     gradient: Option<Gradient>,
-    /// The limit that the semaphore and the gauge have, or 0.
+    /// The limit that was last passed to the semaphore and the gauge, or 0 for a fixed limit.
     published: u32,
     /// The number of calls that have a permit and no response yet.
     running: u32,
@@ -48,7 +49,7 @@ impl Adaptive {
         }
     }
 
-    /// Applies the semaphore's settings, and gives it the current limit.
+    /// Reads the settings from the semaphore, and passes the current limit to it and to the gauge.
     pub(super) fn publish(&self, semaphore: &Semaphore) {
         let (mut old, mut new) = (0, 0);
         semaphore.adapt(|config| {
@@ -69,7 +70,8 @@ impl Adaptive {
         self.enabled.is_on()
     }
 
-    /// Called when a call finds no free permit.
+    /// Doubles the limit if only response bodies have held permits for [`STALL_TIME`]. Called when
+    /// a call is queued or rejected.
     pub(super) fn raise_if_stalled(&self, semaphore: &Semaphore) {
         if !self.enabled.is_on() {
             return;
@@ -122,7 +124,7 @@ impl State {
     }
 }
 
-/// A call from its permit to its response. It is recorded on drop.
+/// Measures a call from its permit to its response. A drop without a result records a cancellation.
 pub(super) struct Measurement {
     /// `None` once the call is recorded.
     shared: Option<ShardedRef<Shared>>,
@@ -157,7 +159,7 @@ impl Measurement {
     /// Ends the measurement with the result of the call.
     pub(super) fn end(mut self, outcome: Outcome, rejection: Option<&Rejection>) {
         let is_timeout = rejection.map(Rejection::kind) == Some(Kind::Timeout);
-        // A client cannot cause any other overload by a slow upload.
+        // A slow upload can explain a timeout, but no other kind of overload.
         self.sample.may_upload &= is_timeout;
         let signal = match outcome {
             _ if is_timeout => Signal::Overload,

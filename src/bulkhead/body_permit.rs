@@ -1,4 +1,4 @@
-//! Releases the permit of a response body at its time limit, also if the body is never polled.
+//! Releases the permit of a response body at its time limit, even if the body is never polled.
 
 use std::sync::{Arc, Weak};
 use std::task::{Context, Wake, Waker};
@@ -14,8 +14,9 @@ use super::shared_permit::PermitCell;
 pub(crate) struct BodyPermit(pub(super) Weak<PermitCell>);
 
 impl BodyPermit {
-    /// Releases the permit at `at` at the latest. A server polls no body of a blocked connection,
-    /// so the timer's waker releases it. That needs no task, and the timer ends with the permit.
+    /// Releases the permit no later than `at`. A server does not poll the body while its connection
+    /// is blocked, so the timer's waker releases the permit. This needs no task, and the timer is
+    /// dropped when the permit is released.
     pub(crate) fn release_at(&self, at: Instant) {
         let Some(cell) = self.0.upgrade().filter(|_| Handle::try_current().is_ok()) else {
             return;

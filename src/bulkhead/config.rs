@@ -126,7 +126,7 @@ impl BulkheadConfig {
         /// `r * t` of them in flight.
         pub const fn concurrency(concurrency: u32) = Defaulted::set;
 
-        /// Whether the limit [follows the capacity](super#adaptive-limit) of the service.
+        /// Whether the limit [adapts to the capacity](super#adaptive-limit) of the service.
         /// [`concurrency`](Self::concurrency) is then its maximum. Default: `false`.
         pub const fn adaptive(adaptive: bool);
 
@@ -138,8 +138,7 @@ impl BulkheadConfig {
         /// immediately if no permit is free.
         ///
         /// If you set [`max_wait`](Self::max_wait), [`backlog_wait`](Self::backlog_wait) or
-        /// [`order`](Self::order) but no queue, as many calls may wait as `concurrency` allows to
-        /// run.
+        /// [`order`](Self::order) but no queue, the queue length equals `concurrency`.
         pub const fn queue(queue: u32) = Defaulted::set;
 
         /// The longest wait for a permit. It ends earlier if the call's
@@ -152,7 +151,7 @@ impl BulkheadConfig {
         /// Which waiting call gets the next permit. Default: [`Order::Fifo`].
         pub const fn order(order: Order);
 
-        /// After which time a rejected caller is asked to retry. Default: 1 s. Range: above zero.
+        /// The delay after which a rejected caller should retry. Default: 1 s. Range: above zero.
         pub const fn retry_hint(retry_hint: Duration);
 
         /// Whether the bulkhead prefers calls with a higher [`Priority`]. Default: `false`.
@@ -166,8 +165,8 @@ impl BulkheadConfig {
         /// | the queue | 100 % | 75 % | 50 % | 25 % |
         /// | the permits, without a queue | 100 % | 90 % | 75 % | 50 % |
         ///
-        /// A queue shorter than 4 keeps no place free for critical calls, and fewer than 10 permits
-        /// keep no permit free.
+        /// A queue shorter than 4 reserves no slot for critical calls, and a limit below 10
+        /// reserves no permit.
         pub const fn by_priority(by_priority: bool);
 
         /// The longest wait of a call that joins the queue during a backlog, if it is shorter than
@@ -180,26 +179,26 @@ impl BulkheadConfig {
         /// of a healthy server that is busy.
         pub const fn backlog_wait(backlog_wait: Duration);
 
-        /// How long the queue must not have been empty to be a backlog. Default: 100 ms, which
-        /// suits calls of 5 ms.
+        /// The time for which calls must have been waiting without a break to count as a backlog.
+        /// Default: 100 ms, which suits calls of 5 ms.
         ///
         /// With [`by_priority`](Self::by_priority), a call ignores waiting calls of lower priority,
         /// because it does not wait for them.
         pub const fn backlog_after(backlog_after: Duration);
 
-        /// The [lag of the runtime](super#scheduler-lag) above which calls are rejected.
-        /// For a call with a deadline, the limit is at most half of its time, but not below 100 ms
-        /// for that reason. Default: 2 s in the stack of a server, otherwise no limit. Range: above
-        /// zero. [`Duration::MAX`] turns the measurement off.
+        /// The [lag of the runtime](super#scheduler-lag) above which calls are rejected. For a call
+        /// with a deadline, the limit is lowered to half of the remaining time, but not below 100
+        /// ms. Default: 2 s in the stack of a server, otherwise no limit. Range: above zero.
+        /// [`Duration::MAX`] turns the measurement off.
         pub const fn max_lag(max_lag: Duration) = Some;
 
         /// The maximum number of calls that [one key](super#calls-of-one-key) has in flight or in
-        /// the queue. The key is that of a rate limit around the bulkhead. Default: three quarters
+        /// the queue. The key comes from a rate limit around the bulkhead. Default: three quarters
         /// of `concurrency` and `queue` together, once a second key has called. Range: at least 1.
         pub const fn key_concurrency(key_concurrency: u32) = Some;
 
-        /// Turns on a [dry run](super#dry-run): the layer decides as usual, but a call that it would
-        /// reject passes and is counted. Default: `false`. Range: `true` needs a fixed limit
+        /// Turns on a [dry run](super#dry-run): the layer decides as usual, but a call that it
+        /// would reject passes and is counted. Default: `false`. Range: `true` needs a fixed limit
         /// without a [queue](Self::queue).
         pub const fn trial(trial: bool);
     }
@@ -266,13 +265,13 @@ impl BulkheadConfig {
         Ok(())
     }
 
-    /// Returns true if the layer is in trial. A layer that is off decides nothing.
+    /// Returns true if the layer is on and in a dry run.
     pub(super) const fn is_dry_run(&self) -> bool {
         self.enabled && self.trial
     }
 
-    /// Returns why a setting has no effect, if one has none. That is not an error, because stored
-    /// files have such settings.
+    /// Returns a warning if a setting has no effect. It is not an error, because existing settings
+    /// files contain such settings.
     pub(super) fn ineffective_setting(&self) -> Option<&'static str> {
         let default = Self::default();
         let has_backlog = self.backlog_wait != default.backlog_wait;
@@ -292,7 +291,8 @@ impl BulkheadConfig {
         }
     }
 
-    /// Returns `concurrency`. Its default does not cut the minimum of an adaptive limit.
+    /// Returns `concurrency`. If it is not set, it rises to the `min_concurrency` of an adaptive
+    /// limit.
     pub(super) const fn permits(&self) -> u32 {
         let concurrency = self.concurrency.get();
         if self.adaptive && !self.concurrency.is_set() && self.min_concurrency > concurrency {
@@ -302,7 +302,7 @@ impl BulkheadConfig {
         }
     }
 
-    /// Returns `max_wait`. Its default does not cut a `backlog_wait`.
+    /// Returns `max_wait`. If it is not set, it rises to a finite `backlog_wait` that is longer.
     fn longest_wait(&self) -> Duration {
         if self.max_wait.is_set() || self.backlog_wait == Duration::MAX {
             *self.max_wait
@@ -328,7 +328,8 @@ impl BulkheadConfig {
         self.enabled && self.by_priority && self.queue_length() == 0
     }
 
-    /// Returns true if the shedder has a rule of these settings to apply to every call.
+    /// Returns true if a setting needs the shedder to check every call: reserved permits, `max_lag`
+    /// or `key_concurrency`.
     pub(super) fn has_shedding_rule(&self) -> bool {
         self.reserves_permits() || self.max_lag.is_some() || self.key_concurrency.is_some()
     }
@@ -355,7 +356,7 @@ impl BulkheadConfig {
         }
     }
 
-    /// Returns true if the newest of `waiting` calls is next.
+    /// Returns true if the next permit goes to the newest call, when `waiting` calls are queued.
     pub(super) fn newest_first(&self, waiting: u32) -> bool {
         match self.order {
             Order::Fifo => false,
@@ -365,7 +366,8 @@ impl BulkheadConfig {
         }
     }
 
-    /// Returns the level at which a call waits.
+    /// Returns the priority level at which a call is queued. Without `by_priority`, all calls have
+    /// the same level.
     pub(super) fn level(&self, priority: Priority) -> Priority {
         if self.by_priority {
             priority
@@ -391,8 +393,8 @@ impl BulkheadConfig {
         u32::try_from(share).unwrap_or(u32::MAX)
     }
 
-    /// Returns the longest wait of a call that finds calls in the queue; `backlog` is how long the
-    /// queue has not been empty.
+    /// Returns the longest wait of a call that joins the queue. `backlog` is the time for which
+    /// calls have been waiting without a break.
     pub(super) fn max_wait_for(&self, backlog: Duration) -> Duration {
         if backlog >= self.backlog_after {
             self.longest_wait().min(self.backlog_wait)

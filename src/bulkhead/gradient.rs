@@ -1,28 +1,33 @@
-//! Finds the limit of an adaptive bulkhead from the durations of its calls.
+//! Finds the limit of an adaptive bulkhead from the latencies of its calls.
 //!
-//! The calls that begin in a short time are a window. Once nine in ten have ended, their mean
-//! duration is compared with the baseline: the duration of calls that did not queue.
+//! A *window* is a group of calls that begin within a short time. Once nine in ten have ended,
+//! their mean latency is compared with the *baseline*: the latency of calls that did not queue.
 //!
-//! A lower limit rejects calls, so slow calls lower it only with a sign of a queue. Without one,
-//! they may be a new mix of calls. Each fall is a test: fewer calls in flight must be faster.
+//! A lower limit rejects calls. So slow calls lower it only if there is a sign of a queue inside
+//! the service. Otherwise the mix of requests may just have changed. Each decrease for slow calls
+//! is an *experiment*: with fewer calls in flight, the calls must become faster.
 //!
-//! If they are not, the service has become slower, or other clients keep its queue full. One client
-//! cannot see which. So the duration is only excused, until it grows. All clients see that growth
-//! and lower their limits together, which empties a shared queue.
+//! If they do not, either the service has become slower, or other clients keep its queue full. A
+//! single client cannot tell which. So it accepts the higher latency, but only until the latency
+//! grows again. All clients see that growth and lower their limits together, which empties a shared
+//! queue.
 //!
 //! # Invariants
 //! - I1: the limit changes at most once for each window, and stays within its range.
-//! - I2: a call that began before the last decision is not a sample.
+//! - I2: a call that began before the last decision does not count for the next one.
 //! - I3: the limit does not grow while less than half of it is used, until it returns to its
 //!   maximum after [`WINDOWS_TO_RESET`] windows.
 //! - I4: the baseline grows only after [`WINDOWS_TO_REBASE`] consecutive slow windows, which began
-//!   with a test.
-//! - I5: an overload has no duration, because a fast rejection is not a fast response.
-//! - I6: an upload that times out is no overload if a later call got its response without delay.
-//! - I7: once the pressure on the service has expired, everything is as new.
+//!   with an experiment.
+//! - I5: an overload result does not count toward the latency, because a fast rejection is not a
+//!   fast response.
+//! - I6: an upload that times out is not an overload if a later call got its response without
+//!   delay.
+//! - I7: once the last overload has expired (see `pressure.rs`), the limit and all measurements are
+//!   reset.
 //!
-//! This file and its modules use nothing of the crate, so that `tests/traffic/limits` can run them
-//! in a model. The paths of the modules are explicit for the same reason.
+//! This file and its modules import nothing from the crate, so that `tests/traffic/limits` can run
+//! them in a simulation. The paths of the modules are explicit for the same reason.
 
 #[path = "growth.rs"]
 mod growth;
@@ -39,56 +44,61 @@ use pressure::{Pressure, TTL_FROM_START};
 pub(super) use window::Sample;
 use window::{HALF_MIN_CALLS, Window};
 
-/// The limit is steady when calls take this multiple of the baseline. At 2, the random gaps of a
-/// short queue leave workers idle.
+/// The limit settles where calls take this multiple of the baseline. With a value of 2, the
+/// service's queue is so short that it sometimes runs empty and leaves workers idle.
 const TOLERANCE: f64 = 2.5;
-/// The limit changes by at most this factor in one window, as the window of TCP does.
+/// The limit changes by at most this factor in one window, like TCP's congestion window.
 const MAX_STEP: f64 = 2.0;
-/// Two means differ if one is more than this multiple of the other.
+/// Two mean latencies count as different if one exceeds this multiple of the other.
 const SIGNIFICANT_RATIO: f64 = 1.1;
-/// If the calls of the first window take this multiple of its first ten, a queue has grown.
+/// At startup, assume a queue if latency in the first window exceeds this multiple of the first ten
+/// calls' latency.
 const STARTUP_QUEUE_RATIO: f64 = 1.5;
-/// A test ends at this share of the calls in flight. In a queue, they are then clearly faster.
+/// An experiment ends when the calls in flight have fallen to this share of their earlier number.
+/// If calls were queueing, they are clearly faster by then.
 const EXPERIMENT_END_SHARE: f64 = 0.65;
-/// A test without a sign of a queue needs this number of calls for each call in flight. It then
-/// rejects less than 1 % of them.
+/// Without a sign of a queue, an experiment needs this many calls since the last one, for each call
+/// in flight. Experiments then reject less than 1 % of all calls.
 const CALLS_PER_EXPERIMENT: f64 = 600.0;
-/// A limit that holds grows by this share of its square root, half of the step of Netflix' rule.
-/// Otherwise a service that is just at the tolerance would keep a low limit.
+/// A stable limit grows by this share of its square root per window, half as much as in Netflix's
+/// algorithm. Otherwise a service whose latency is just at [`TOLERANCE`] would keep a low limit.
 const SLOW_GROWTH_SHARE: f64 = 0.5;
-/// The weight of one window in a duration that falls. One lucky window must not set the baseline.
+/// The weight of one window when a stored latency moves down. One window that is fast by chance
+/// must not set the baseline.
 const SMOOTHING_WEIGHT: f64 = 0.1;
-/// A call that takes less than this share of the mean duration has not waited in a queue.
+/// A call that takes less than this share of the mean latency has not waited in a queue.
 const UNQUEUED_SHARE: f64 = 0.05;
-/// After this number of windows below the limit, it returns to its maximum. Longer calls then find
-/// room.
+/// The limit returns to its maximum after this many consecutive windows in which it was not
+/// reached. That leaves enough permits if calls become longer.
 const WINDOWS_TO_RESET: u32 = 20;
-/// After this number of slow windows, the service itself must have become slower. Several clients
-/// empty a shared queue sooner.
+/// After this many consecutive slow windows, the service itself must have become slower, so the
+/// baseline is replaced. Clients that share a queue would have emptied it sooner.
 const WINDOWS_TO_REBASE: u32 = 150;
-/// The new baseline is this share of the shortest of these windows, which may include a queue.
+/// The new baseline is this share of the lowest latency in the slow windows. It is below 1, because
+/// that latency may include queueing.
 const NEW_BASELINE_RATIO: f64 = 0.6;
 
-/// The limit, and the measurements from which it follows. Times count from any fixed instant.
+/// The adaptive limit, and the measurements that determine it. Points in time are durations since
+/// any fixed instant.
 #[derive(Debug)]
 pub(super) struct Gradient {
     min: f64,
     max: f64,
     limit: f64,
     state: State,
-    /// In seconds, as all durations that are an `f64`.
+    /// The latency without queueing. Every latency of type `f64` is in seconds.
     baseline: Option<f64>,
     growth: Growth,
-    /// The number of consecutive slow windows, and the shortest of their durations.
+    /// The number of consecutive slow windows, and their lowest latency.
     slow_streak: Option<(u32, f64)>,
     /// The number of consecutive windows in which the calls stayed below the limit.
     windows_below_limit: u32,
-    /// True if the calls have reached the maximum, or have met overloads. The service may then have
-    /// a queue that its fast calls do not use.
+    /// True if the calls in flight have reached the maximum limit, or a tenth of a window's calls
+    /// met an overload. The service may then have a queue that its fast calls bypass.
     was_saturated: bool,
-    /// The number of calls since the last test.
+    /// The number of calls since the last experiment.
     calls_since_experiment: u32,
-    /// The start of the last call that succeeded within the tolerance.
+    /// The latest start time of a call that succeeded within [`TOLERANCE`] times the baseline.
     last_fast_start: Duration,
     pressure: Pressure,
     window: Window,
@@ -98,15 +108,16 @@ pub(super) struct Gradient {
 enum State {
     /// There is no sign of a queue. The limit grows quickly.
     NoQueue,
-    /// The limit falls.
+    /// The limit is being lowered, to see whether the calls become faster.
     Experimenting(Experiment),
-    /// The limit keeps a queue short. It grows slowly.
+    /// The limit keeps the service's queue short, and grows slowly.
     Limiting,
-    /// A lower limit did not shorten this duration. The limit grows slowly.
+    /// A lower limit did not reduce this latency, so it is accepted for now. The limit grows
+    /// slowly.
     Accepting(f64),
 }
 
-/// The values before a test.
+/// The values at the start of an experiment.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Experiment {
     limit: f64,
@@ -114,7 +125,7 @@ struct Experiment {
     latency: f64,
 }
 
-/// The end of a call.
+/// The outcome of a call.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Signal {
     Success,
@@ -169,14 +180,15 @@ impl Gradient {
         self.set_limit(MAX_STEP * self.limit);
     }
 
-    /// Adds a call to the window, unless that is closed. `in_flight` includes the call.
+    /// Adds a call to the window, unless the window is closed. `in_flight` includes the call.
     pub(super) fn begin(&mut self, in_flight: u32, now: Duration) -> Option<Sample> {
         self.decide_if_complete(now);
         let is_busy = in_flight > self.limit().div_ceil(4);
         if self.pressure.has_expired(is_busy, now) {
             *self = Self::starting_with(self.window.next_after_pause(now), self.min, self.max);
         } else if in_flight <= 1 && self.window.is_open_for(TTL_FROM_START, now) {
-            // So few calls need no limit. Their old results must not decide about the next burst.
+            // The traffic is too light to need a limit. Discard the window, so that its old results
+            // do not affect the next burst.
             self.window = self.window.next_after_pause(now);
         }
         if in_flight >= self.limit() {
@@ -195,7 +207,8 @@ impl Gradient {
                 self.last_fast_start = self.last_fast_start.max(sample.began());
                 signal
             }
-            // A queue would have delayed the later call too. So the upload waited for its client.
+            // A queue would have delayed the later call too. So the cause was a slow upload, not
+            // the service.
             Signal::Overload if sample.may_upload && self.last_fast_start > sample.began() => {
                 Signal::Other
             }
@@ -226,8 +239,8 @@ impl Gradient {
         let by_latency = window
             .latency()
             .map_or(1.0, |it| self.update_state(window, it));
-        // Below 1 only if most calls meet an overload. Otherwise one route that hangs would take
-        // the permits of all others.
+        // Overloads lower the limit only if they hit most calls. Otherwise one route that hangs
+        // would reduce the permits of all other routes.
         let factor = by_latency.min(MAX_STEP * share).max(1.0 / MAX_STEP);
         let used = f64::from(window.max_in_flight);
         if factor >= 1.0 {
@@ -264,10 +277,11 @@ impl Gradient {
         }
     }
 
-    /// Moves to the next state, and returns the factor for the limit that the durations ask for.
+    /// Moves to the next state, based on the window's latency and its confidence interval. Returns
+    /// the factor by which the limit should change.
     fn update_state(&mut self, window: &Window, [low, latency, high]: [f64; 3]) -> f64 {
         if self.baseline.is_none() {
-            // After a start in an overload, only the first calls have not queued.
+            // If the process starts during an overload, only its first calls have not queued.
             self.baseline = window
                 .early
                 .mean()
@@ -295,7 +309,8 @@ impl Gradient {
                 self.state = experimenting(self.limit * accepted / low, accepted);
                 return 1.0 / MAX_STEP;
             }
-            // An old excuse must not cover the next overload.
+            // Let the accepted latency fall with the measured one, so that it cannot hide the next
+            // overload.
             State::Accepting(accepted) if accepted > tolerated => {
                 State::Accepting(decay_toward(accepted, high))
             }
@@ -320,9 +335,10 @@ impl Gradient {
         }
     }
 
-    /// Returns true if the slow calls of a window are worth a test with a lower limit.
+    /// Returns true if the slow calls of a window justify an experiment with a lower limit.
     fn suspects_queue(&self, window: &Window, tolerated: f64) -> bool {
-        // A queue does not grow if each caller waits for its last call.
+        // If each caller waits for its previous call, a queue has a constant length and shows no
+        // growth. Only an occasional experiment can find it.
         let required_calls =
             CALLS_PER_EXPERIMENT * (window.mean_in_flight() + f64::from(HALF_MIN_CALLS));
         let has_enough_calls = f64::from(self.calls_since_experiment) >= required_calls;
@@ -330,7 +346,7 @@ impl Gradient {
         self.growth.shows_queue() || self.was_saturated || (has_enough_calls && are_all_slow)
     }
 
-    /// Records the duration of a window, and returns the new baseline.
+    /// Records the latency of a window, and returns the new baseline.
     fn update_baseline(&mut self, latency: f64) -> f64 {
         let mut baseline = decay_toward(self.baseline.unwrap_or(latency), latency);
         let has_experimented = self.state != State::NoQueue || self.slow_streak.is_some();
@@ -351,7 +367,7 @@ impl Gradient {
     }
 }
 
-/// Moves a duration a part of the way to a shorter one.
+/// Moves `old` a step toward `new` if `new` is lower. Otherwise returns `old`.
 fn decay_toward(old: f64, new: f64) -> f64 {
     old + SMOOTHING_WEIGHT * (new - old).min(0.0)
 }

@@ -1,26 +1,27 @@
-//! Finds the signs of a queue in the durations of calls, without rejecting any call.
+//! Detects a queue inside the service from the latencies of calls, without rejecting any call.
 //!
-//! A longer duration alone proves nothing: the mix of calls may have changed. But a queue delays
-//! every call, also the fastest one, and it grows together with the calls in flight. A new mix
-//! leaves the fastest call as it was, or changes it in one step.
+//! Higher latency alone proves nothing, because the mix of requests may have changed. But a queue
+//! delays every call, even the fastest one, and it grows together with the calls in flight. A new
+//! mix leaves the fastest call as it was, or changes it in one step.
 //!
-//! This file uses nothing of the crate; see `gradient.rs`.
+//! This file imports nothing from the crate; see `gradient.rs`.
 
 use super::window::MIN_RESULTS;
 
-/// In a long queue, even the fastest call takes this share of the mean duration.
+/// Behind a long queue, even the fastest call takes more than this share of the mean latency.
 const QUEUED_SHARE: f64 = 0.3;
-/// The fastest of a few calls varies by chance, by this share of their mean duration less its own.
+/// The lowest latency of a group varies by chance, by this share of its distance from the mean.
 const NOISE_SHARE: f64 = 0.25;
-/// A smaller relative change of the fastest call, or of the calls in flight, is none.
+/// Smaller relative changes of the lowest latency, or of the calls in flight, are ignored.
 const MIN_CHANGE: f64 = 0.05;
-/// The number of rises that shows a queue. A new mix of calls causes one.
+/// The lowest latency must rise this often to show a queue. A new mix of requests causes only one
+/// rise.
 const RISES_FOR_QUEUE: u32 = 2;
-/// The rises are forgotten after this number of batches without one. Otherwise the changes of a mix
-/// would add up.
+/// The count of rises is reset after this many groups without a change. Otherwise separate changes
+/// of the request mix would add up.
 const GROUPS_TO_RESET: u32 = 6;
 
-/// The successes among calls that began one after the other. Durations are in seconds.
+/// The successful calls in one part of a window. Durations are in seconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct CallGroup {
     successes: u32,
@@ -29,15 +30,15 @@ pub(super) struct CallGroup {
     fastest: Option<f64>,
 }
 
-/// The recent rises of the fastest call.
+/// Counts the recent rises of the lowest latency.
 #[derive(Debug, Default)]
 pub(super) struct Growth {
-    /// The batch at the last rise or fall.
+    /// The group with which new groups are compared. It is replaced at each rise, fall or reset.
     reference: Option<GroupStats>,
     rises: u32,
-    /// The number of batches since the anchor.
+    /// The number of groups since `reference` was replaced.
     groups_since_reference: u32,
-    /// True if the fastest call of the last batch was [`QUEUED_SHARE`].
+    /// True if even the fastest call of the last group took over [`QUEUED_SHARE`] of the mean.
     are_all_delayed: bool,
 }
 
@@ -100,7 +101,8 @@ impl Growth {
         }
     }
 
-    /// Counts the rises of a queue that grew before it could be seen in several batches.
+    /// Sets the count of rises to its threshold, for a queue that grew too early to be measured
+    /// over several groups.
     pub(super) const fn assume_rises(&mut self) {
         self.rises = RISES_FOR_QUEUE;
     }

@@ -3,15 +3,17 @@
 //! Each thread measures its own queue. While calls arrive, it sends a probe, an empty task, to the
 //! back of that queue. There is no timer, so an idle server runs nothing.
 //!
-//! A thread works in rounds: it reads its sockets, and runs all tasks that are ready. A handler
-//! that computes at once delays the later calls of its round. A handler that computes after a wait
-//! can come last in its round, and then delays the calls of the next round in the kernel.
+//! A thread works in *rounds*: it reads its sockets, and runs all tasks that are ready. A handler
+//! that computes immediately delays the later calls of its round. A handler that computes after an
+//! `await` can come last in its round. It then delays the calls of the next round, which still wait
+//! in the kernel.
 //!
 //! # Invariants
 //! - I1: the lag is zero after the thread was idle.
-//! - I2: the lag is the age of this round, or the part of the round before that no call has seen.
+//! - I2: the lag is the age of this round, or the work that ran after the last call of the previous
+//!   round.
 //! - I3: a single stall, such as a suspended process, adds at most [`STALL_THRESHOLD`] to the lag.
-//! - I4: a task that makes many calls without yielding adds no lag. It is not behind itself.
+//! - I4: a task that makes many calls without yielding adds no lag. It does not wait for itself.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -29,11 +31,12 @@ use crate::time::{self, Instant};
 /// The shortest time between two probes of a thread.
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A longer time between two tasks is a stall, unless it happens again within [`STALL_MEMORY`].
+/// A longer gap between two tasks is a stall. It counts as only this long, unless another stall
+/// follows within [`STALL_MEMORY`].
 pub(super) const STALL_THRESHOLD: Duration = Duration::from_millis(50);
 const STALL_MEMORY: Duration = Duration::from_secs(10);
 
-/// The number of calls over which their work is averaged.
+/// The number of recent calls over which the work per call is averaged.
 const RECENT_CALLS: u32 = 64;
 
 thread_local! {
@@ -67,7 +70,8 @@ pub(super) fn resume() {
     });
 }
 
-/// Calls `then` with this thread's meter, and with true if the same task has used it last.
+/// Calls `then` with this thread's meter, and a flag that is true if the current task was also its
+/// previous user.
 fn with_meter<T: Default>(then: impl FnOnce(&mut LagMeter, bool) -> T) -> T {
     let Some(task) = task::try_id() else {
         return T::default();
@@ -103,7 +107,8 @@ pub(super) struct ProbeResult {
     pub(super) at: Option<Instant>,
 }
 
-/// Answers on drop, so that a runtime that shuts down leaves no lag for the next one.
+/// An empty task that records when it ran. It records on drop, so that a runtime that shuts down
+/// leaves no lag for the next runtime on this thread.
 struct Probe {
     stamp: Duration,
     last_probe: Arc<Lock<ProbeResult>>,
@@ -145,27 +150,33 @@ impl Drop for Probe {
 pub(super) struct Reading {
     /// The time since this round began.
     pub(super) age: Duration,
-    /// The work after the last call of the round before, if there was no pause since.
+    /// The work that ran after the last call of the previous round, unless the thread was idle
+    /// since.
     pub(super) carried_over: Duration,
     /// The expected work of the calls that this round has admitted.
     pub(super) admitted: Duration,
 }
 
-/// The lag of one thread. Its durations are read from a clock that leaves stalls out.
+/// The lag of one thread. Its durations come from `clock`, which advances with the thread's work
+/// and leaves out stalls.
 #[derive(Debug, Default)]
 pub(super) struct LagTracker {
+    /// The time at which the last task was recorded.
     last_task: Option<Instant>,
     clock: Duration,
-    /// The stamp of the newest probe.
+    /// The value of `clock` when the newest probe was sent. That value is the probe's *stamp*.
     last_sent_stamp: Duration,
     /// The running task became ready after this time.
     ready_since: Duration,
+    /// The value of `clock` at the last call.
     last_call: Duration,
-    /// The work after the last call of the round before, and the probe that ends this round.
+    /// The work that ran after the last call of the previous round, and the stamp of the probe that
+    /// ends this round.
     carried_over: (Duration, Duration),
-    /// The busy time and the number of the recent calls, for their mean work.
+    /// The total busy time of the recent calls, and their number. They give `mean_work`.
     recent: (Duration, u32),
     mean_work: Duration,
+    /// The number of calls that this round has admitted.
     admitted: u32,
     /// The end and the length of the last stall.
     last_stall: Option<(Instant, Duration)>,
@@ -231,7 +242,7 @@ impl LagTracker {
         let was_busy =
             (last_probe.at).is_some_and(|at| now.saturating_duration_since(at) < PROBE_INTERVAL);
         if was_busy && carried_over > PROBE_INTERVAL {
-            // A whole period, so that the probe is sent.
+            // Advance by a whole interval, so that a probe is sent.
             self.clock = self.clock.saturating_add(PROBE_INTERVAL);
             self.carried_over = (carried_over, self.clock);
         } else {
@@ -247,7 +258,8 @@ impl LagTracker {
         self.recent.1 = self.recent.1.saturating_add(mem::take(&mut self.admitted));
     }
 
-    /// Returns the part of a busy time that counts: no more than the stall before it.
+    /// Returns the part of a gap between tasks that counts as lag. A single stall counts as
+    /// [`STALL_THRESHOLD`], and a repeated stall as at most the length of the previous one.
     fn without_stall(&mut self, gap: Duration, now: Instant) -> Duration {
         if gap <= STALL_THRESHOLD {
             return gap;

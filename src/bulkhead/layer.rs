@@ -70,7 +70,7 @@ impl Shared {
             before = config.ineffective_setting();
             change(config);
             after = config.ineffective_setting();
-            // Under the lock, so that the limit of a trial is never enforced for a moment.
+            // Under the lock, so that a limit meant for a dry run is never enforced, even briefly.
             self.dry_run.turn(config.is_dry_run());
             self.shedder.configure(config);
         });
@@ -178,9 +178,9 @@ impl<H, X, K> BulkheadLayer<H, X, K> {
         }
     }
 
-    /// Whether each HTTP request gets a [`SharedPermit`](super::SharedPermit) in its extensions. It
-    /// needs the context of `BulkheadLayer::http` or `grpc`, and costs two allocations. Default:
-    /// `true` in the stack of a server, otherwise `false`.
+    /// Sets whether each HTTP request gets a [`SharedPermit`](super::SharedPermit) in its
+    /// extensions. It needs the context of `BulkheadLayer::http` or `grpc`, and costs two
+    /// allocations. Default: `true` in the stack of a server, otherwise `false`.
     #[must_use]
     pub const fn attach(mut self, attaches: bool) -> Self {
         self.attaches = attaches;
@@ -224,9 +224,9 @@ handle! {
 
     /// Replaces all settings. The new limit applies as in [`resize`](Self::resize).
     ///
-    /// Waiting calls keep their places, even beyond a shorter queue, and the `max_wait` with which
-    /// they were queued. The new order applies to them. A call that was queued without a limit
-    /// (`Duration::MAX`) may therefore wait indefinitely if the new order is
+    /// Waiting calls keep their positions, even beyond a shorter queue, and the `max_wait` with
+    /// which they were queued. The new order applies to them. A call that was queued without a
+    /// limit (`Duration::MAX`) may therefore wait indefinitely if the new order is
     /// [`LifoUnderBacklog`](super::Order::LifoUnderBacklog).
     pub fn reconfigure(BulkheadConfig);
 }

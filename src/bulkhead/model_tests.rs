@@ -26,7 +26,7 @@ struct Model {
     /// Oldest first, each with its level.
     waiting: Vec<(u64, Priority)>,
     granted: Vec<u64>,
-    /// For each level, since when calls of this level or a higher one have been waiting.
+    /// For each level, the time since which calls of this level or a higher one have been waiting.
     backlogs: [Option<Instant>; 4],
 }
 

@@ -1,4 +1,4 @@
-//! The place of a call in the queue, and then its permit. Both are released on drop.
+//! A call's entry in the queue, and then its permit. Both are released on drop.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -22,7 +22,8 @@ use super::waiters::Ticket;
 #[derive(Debug)]
 pub struct Permit {
     call_guard: CallGuard<Shared, ShardedRef<Shared>>,
-    /// Only if the permit has other owners, or the call has a key. The lease then releases it.
+    /// Set only if the permit has other owners, or the call has a key. The cell then releases the
+    /// permit.
     cell: Option<Arc<PermitCell>>,
 }
 
@@ -45,7 +46,7 @@ impl Permit {
         permit
     }
 
-    /// Creates the stand-in for a call that passes only because of a trial. Its lease has no
+    /// Creates a placeholder for a call that passes only because of a dry run. Its cell holds no
     /// permit, so nothing is released.
     pub(super) const fn for_dry_run(
         call_guard: CallGuard<Shared, ShardedRef<Shared>>,
@@ -117,7 +118,7 @@ impl<Res> Hold<Res> for UntilResponse {
 /// A call that has its permit.
 pub(super) struct Admitted {
     pub(super) permit: Permit,
-    /// Only if the limit is adaptive.
+    /// Set only if the limit is adaptive.
     pub(super) measurement: Option<Measurement>,
     deadline_timer: DeadlineTimer,
 }
@@ -165,7 +166,7 @@ impl AdmissionGuard for Admitted {
     }
 }
 
-/// A place in the queue. It is released on drop.
+/// A call's entry in the queue. Dropping it leaves the queue.
 #[derive(Debug)]
 pub(super) struct QueueEntry {
     ticket: Option<Ticket>,
@@ -212,8 +213,8 @@ impl QueueEntry {
         }
     }
 
-    /// Returns the permit once it is granted; the permit then also counts the call. Before that,
-    /// registers `waker`, which is woken when the permit is granted.
+    /// Returns the permit once it is granted; the call guard then moves into the permit. Until
+    /// then, registers `waker`, which is woken when the permit is granted.
     fn take_permit(&mut self, waker: &Waker) -> Option<Permit> {
         let ticket = self.ticket.as_ref()?;
         if !self.call_guard.semaphore.take_grant(ticket, waker) {

@@ -54,8 +54,8 @@ impl Wait {
         time::sooner(queue_ends_at, self.deadline.instant())
     }
 
-    /// Records that the permit came at `now`. Returns why the call must still be rejected, if it
-    /// must.
+    /// Records that the permit was granted at `now`. Returns the reason for a rejection if the
+    /// deadline has passed.
     ///
     /// A permit that arrives after `max_wait` is still used. After the deadline it is not.
     #[must_use]

@@ -1,30 +1,31 @@
 //! Decides how long the limit of an adaptive bulkhead remembers an overload.
 //!
 //! A service is under pressure if a call meets an overload, or if calls are delayed while the limit
-//! is reached. Reaching the limit is not enough: each burst reaches a limit that is too low.
+//! is reached. Reaching the limit is not enough, because even a harmless burst reaches a limit that
+//! is too low.
 //!
-//! This file uses nothing of the crate; see `gradient.rs`.
+//! This file imports nothing from the crate; see `gradient.rs`.
 
 use std::time::Duration;
 
-/// Pressure counts for these times from the start of its call, and from its end. They are those of
-/// `failure_history.rs`.
+/// Pressure lasts for these times after the start and after the end of the call that showed it.
+/// Both are copies of the constants in `failure_history.rs`.
 pub(super) const TTL_FROM_START: Duration = Duration::from_secs(55);
 const TTL_FROM_END: Duration = Duration::from_secs(25);
 
-/// Calls are delayed if they take this multiple of the baseline. Behind a limit that is needed,
-/// they take about 2.5 times as long.
+/// Calls are delayed if they take this multiple of the baseline. While the limit holds back an
+/// overload, they take about 2.5 times the baseline.
 const DELAY_RATIO: f64 = 2.0;
-/// In an overload of a tenth, a limit that has just grown is reached again after this many calls
-/// one after the other.
+/// If the load is 10 % above capacity, a limit that has just grown is reached again within this
+/// multiple of a call's latency.
 const LATENCIES_TO_REFILL: f64 = 20.0;
-/// The weight of one success in the recent duration.
+/// The weight of one success in the moving mean of the latency.
 const SMOOTHING_WEIGHT: f64 = 0.1;
 
-/// Times count from any fixed instant.
+/// The latest signs of overload. Points in time are durations since any fixed instant.
 #[derive(Debug, Default)]
 pub(super) struct Pressure {
-    /// `None` if there is nothing to forget.
+    /// The time at which the pressure expires, or `None` if there has been no pressure.
     expires: Option<Duration>,
     /// The last time at which the limit was reached or lowered.
     last_full: Option<Duration>,
@@ -33,8 +34,9 @@ pub(super) struct Pressure {
 }
 
 impl Pressure {
-    /// A limit that is in constant use is kept. With long calls, it takes minutes to grow back into
-    /// the queue. `is_busy` is true if over a quarter of it is used.
+    /// Returns true if the limit should be reset. A limit that is in constant use is kept, because
+    /// with long calls it can take minutes until the service queues again. `is_busy` is true if
+    /// over a quarter of the limit is used.
     pub(super) fn has_expired(&self, is_busy: bool, now: Duration) -> bool {
         let refill_seconds =
             (LATENCIES_TO_REFILL * self.mean_sqrt_latency.powi(2)).max(TTL_FROM_END.as_secs_f64());
@@ -47,7 +49,7 @@ impl Pressure {
         self.last_full = Some(now);
     }
 
-    /// Records that the calls since `began` have lowered the limit.
+    /// Records that the window which opened at `began` has lowered the limit.
     pub(super) fn record_decrease(&mut self, began: Duration, now: Duration) {
         self.record_full(now);
         self.expires = self.expires.max(Some(began.saturating_add(TTL_FROM_START)));

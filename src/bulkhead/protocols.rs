@@ -12,8 +12,8 @@ impl BulkheadLayer<UntilResponse, RequestContext> {
     /// Creates a bulkhead that also reads deadlines from the request's extensions
     /// ([`RequestContext`]).
     ///
-    /// A permit is released with the response head. To hold it until the body has been read, use
-    /// [`hold`](Self::hold) with [`UntilBodyEnd`](crate::http::UntilBodyEnd).
+    /// A permit is released when the response headers arrive. To hold it until the body has been
+    /// read, use [`hold`](Self::hold) with [`UntilBodyEnd`](crate::http::UntilBodyEnd).
     ///
     /// # Errors
     /// If a setting is out of range.

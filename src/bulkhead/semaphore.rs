@@ -3,11 +3,12 @@
 //! # Invariants
 //! - I1: a permit is granted only while fewer calls are in flight than the limit. If the limit is
 //!   lowered below that number, no permit is granted until enough are released.
-//! - I2: the gate is closed exactly while calls are waiting, so a new call cannot overtake them.
+//! - I2: the [`Gate`] (the lock-free path to a permit) is closed exactly while calls are waiting,
+//!   so a new call cannot overtake them.
 //! - I3: while calls are waiting, every free permit is granted to the next of them. The thread that
 //!   releases a permit, raises the limit or drops an unused grant does so before it returns.
 //! - I4: a call joins the queue only while the queue is shorter than its setting allows for the
-//!   level of the call.
+//!   priority of the call.
 //! - I5: wakers are woken and dropped without the lock. If one panics, the others are still woken,
 //!   and the panic does not reach the call that released its permit.
 
@@ -79,7 +80,7 @@ impl Semaphore {
         }
     }
 
-    /// Takes a permit or a place in the queue, if either is free. Calls `arrival` only if there is
+    /// Takes a permit or a slot in the queue, if either is free. Calls `arrival` only if there is
     /// no free permit.
     #[inline]
     pub(super) fn acquire(&self, arrival: impl FnOnce() -> Arrival) -> AcquireResult {
@@ -144,7 +145,7 @@ impl Semaphore {
         }
     }
 
-    /// Changes the settings. Waiting calls keep their places, even beyond a shorter queue.
+    /// Changes the settings. Waiting calls keep their positions, even beyond a shorter queue.
     pub(super) fn reconfigure(&self, change: impl FnOnce(&mut BulkheadConfig)) {
         self.change(|state| change(&mut state.config));
     }
@@ -162,7 +163,8 @@ impl Semaphore {
         self.grant_free_permits();
     }
 
-    /// Takes the lock, so only calls that are late or have to wait use it.
+    /// Returns true if the layer is on. It takes the lock, so use it only for calls that are past
+    /// their deadline or have to wait.
     pub(super) fn is_enabled(&self) -> bool {
         self.state.lock().config.enabled
     }
@@ -252,7 +254,7 @@ fn with_limit(word: u64, limit: u64) -> u64 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 enum GateState {
-    /// The next call can enter by itself.
+    /// No call is waiting, so the next new call can take the permit.
     Open,
     /// Calls are waiting, and the free permit belongs to one of them.
     Closed,

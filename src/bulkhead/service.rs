@@ -40,7 +40,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
     crate::layer::accessors!();
 
     /// Not inlined, so that it writes the future straight into the memory of its caller. That saves
-    /// four layers about 20 ns (`benches/peers`).
+    /// about 20 ns in a stack of four layers (`benches/peers`).
     #[inline(never)]
     fn admit<Req>(&mut self, mut request: Req) -> Admission<S, Req, Admitted>
     where
@@ -55,7 +55,8 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         if was_dry_run {
             self.shared.dry_run.count_call();
         }
-        // A verdict may come from the settings before or after a change.
+        // The settings can change during this call. A rejection is not enforced if a dry run was on
+        // before or after the check.
         let is_dry_run = || was_dry_run || self.shared.dry_run.is_on();
         let key = self.take_key(was_dry_run);
         let deadline = self.context.deadline(&request).unwrap_or(Deadline::NEVER);
@@ -108,7 +109,8 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         }
     }
 
-    /// Decides whether a call may ask for a permit. If so, its key is counted.
+    /// Checks the deadline and the shedding rules. If the call passes, it counts toward its key's
+    /// limit.
     #[inline]
     fn check<Req>(
         &self,
@@ -148,8 +150,8 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
             })
     }
 
-    /// Returns the key that the call counts against. A rate limit in trial must not start the
-    /// default limit for each key, which would reject calls.
+    /// Returns the key that the call counts against. The key of a rate limit in a dry run must not
+    /// turn on the default `key_concurrency`, which would reject calls.
     #[inline]
     fn take_key(&self, is_dry_run: bool) -> Option<CallerKey> {
         let caller = Caller::take()?;
@@ -157,7 +159,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         applies.then_some(caller.key)
     }
 
-    /// Creates the lease of a call, and attaches it to the request if the layer does that.
+    /// Creates the permit cell of a call. Attaches it to the request if `attach` is on.
     #[inline]
     fn new_cell<Req>(&self, request: &mut Req, key: Option<CallerKey>) -> Arc<PermitCell>
     where
@@ -171,8 +173,8 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         cell
     }
 
-    /// Runs a call that a trial would have rejected. Like a rejected call, it has no permit and
-    /// does not count for its key. Its handler still finds a [`SharedPermit`].
+    /// Runs a call that passes only because of a dry run. Like a rejected call, it has no permit
+    /// and does not count for its key. Its handler still finds a [`SharedPermit`].
     #[cold]
     fn pass_without_permit<Req>(
         &mut self,

@@ -38,7 +38,7 @@ pub struct SharedPermit(pub(super) Arc<PermitCell>);
 
 impl SharedPermit {
     /// Holds the permit until all clones of this value are dropped, also after the response. Call
-    /// it before the handler responds: a permit that is released stays so.
+    /// it before the handler responds: a released permit cannot be taken back.
     #[must_use = "the permit is kept only while this value exists"]
     pub fn keep(self) -> Self {
         self.0.state.lock().is_kept = true;
@@ -46,7 +46,8 @@ impl SharedPermit {
     }
 }
 
-/// The permit of one call and its place in the count of its key. Both are released on drop.
+/// Holds the permit of one call for all its owners, and counts the call toward its key's limit.
+/// Both are released on drop.
 #[derive(Debug)]
 pub(super) struct PermitCell {
     shared: ShardedRef<Shared>,
@@ -59,12 +60,13 @@ struct State {
     key: Option<CallerKey>,
     has_response: bool,
     is_kept: bool,
-    /// One for each time limit of the response body. They wake no task: see `BodyPermit`.
+    /// One timer for each time limit of the response body. Their waker is a `BodyPermit`, which
+    /// releases the permit.
     timers: Vec<Pin<Box<Timer>>>,
 }
 
 impl PermitCell {
-    /// Creates the lease of a call that has no permit yet. `key` is counted already.
+    /// Creates the cell of a call that has no permit yet. The shedder has already counted `key`.
     pub(super) fn new(shared: ShardedRef<Shared>, key: Option<CallerKey>) -> Arc<Self> {
         let state = Lock::new(State {
             has_permit: false,
@@ -94,7 +96,8 @@ impl PermitCell {
         self.release_if(|_| true);
     }
 
-    /// Ends the part of the call. Without a response, work may still run with the request.
+    /// Releases the permit if the call got its response and the handler did not call `keep`.
+    /// Without a response, work that holds the request may still be running.
     pub(super) fn end_call(&self) {
         self.release_if(|state| state.has_response && !state.is_kept);
     }
@@ -106,7 +109,7 @@ impl PermitCell {
         }
         let (key, has_permit) = (state.key.take(), mem::take(&mut state.has_permit));
         let timers = mem::take(&mut state.timers);
-        // A release wakes other tasks, which may use this lease.
+        // Unlock first: a release wakes other tasks, which may use this cell.
         drop((state, timers));
         if let Some(key) = key {
             self.shared.shedder.leave(key);

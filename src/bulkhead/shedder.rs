@@ -1,5 +1,5 @@
-//! Rejects a call before it asks for a permit: by the lag of the runtime, by its priority or by its
-//! key.
+//! Rejects a call before it asks for a permit, because of scheduler lag, its priority, or its key's
+//! limit.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -19,13 +19,14 @@ use super::{BulkheadConfig, lag};
 /// The default of `max_lag` in the stack of a server.
 const SERVER_MAX_LAG: Duration = Duration::from_secs(2);
 
-/// A deadline does not lower the limit below this. A healthy runtime has shorter lags all the time.
+/// A deadline does not lower the lag limit below this, because shorter lags are normal in a healthy
+/// runtime.
 const MIN_LAG_LIMIT: Duration = Duration::from_millis(100);
 
-/// The shortest time for which the limit stays halved after a rejection.
+/// The shortest time for which the lag limit stays halved after a rejection.
 const MIN_OVERLOAD_TIME: Duration = Duration::from_secs(1);
 
-/// The time for which the status page shows a rejection by lag.
+/// The time for which the status page shows the last rejection for lag.
 const LAG_SHOWN_FOR: Duration = Duration::from_secs(10);
 
 /// Why a call is rejected.
@@ -61,10 +62,10 @@ impl ShedReason {
     }
 }
 
-/// The state of these rules for one layer.
+/// The state of the shedding rules of one layer.
 #[derive(Debug)]
 pub(super) struct Shedder {
-    /// True if a rule applies to calls without a key. Otherwise they read nothing else.
+    /// True if a rule applies to calls without a key. Otherwise such calls skip the shedder.
     is_active: Toggle,
     is_server: Toggle,
     measures_lag: Toggle,
@@ -119,7 +120,8 @@ impl Shedder {
         self.is_active.is_on()
     }
 
-    /// Decides about a call. If it passes, its key is counted until [`leave`](Self::leave).
+    /// Returns the reason and the retry delay if the call must be rejected. If it passes, its key
+    /// is counted until [`leave`](Self::leave).
     pub(super) fn check(
         &self,
         call: &Call<impl Fn() -> Priority>,
@@ -158,12 +160,12 @@ impl Shedder {
         self.config.get().key_concurrency.is_some()
     }
 
-    /// Counts the end of a call with this key.
+    /// Records that a call with this key has ended.
     pub(super) fn leave(&self, key: CallerKey) {
         self.keys.lock().leave(key);
     }
 
-    /// Returns the lag at which the last call was rejected, if that was recently.
+    /// Returns the lag at which the last call was rejected, if that was recent.
     pub(super) fn recent_lag(&self, now: Instant) -> Option<Duration> {
         let (at, lag) = self.overload.lock().last?;
         (now.saturating_duration_since(at) < LAG_SHOWN_FOR).then_some(lag)
@@ -181,7 +183,7 @@ impl Shedder {
         let now = time::now();
         lag::should_reject(now, |lag| {
             let limit = lag_limit(max_lag, call.deadline.remaining(now));
-            // No call is rejected below a quarter of its limit, so healthy calls take no lock.
+            // No call is rejected below a quarter of its lag limit, so healthy calls take no lock.
             lag.age.max(lag.carried_over).max(lag.admitted) > quarters(limit, 1)
                 && (self.overload.lock()).rejects(now, lag, limit, (call.priority)())
         })
@@ -214,25 +216,27 @@ pub(super) struct Call<P> {
     pub(super) priority: P,
 }
 
-/// Returns the limit of the lag, or `None` if the layer does not measure it.
+/// Returns the lag limit, or `None` if the layer does not measure lag.
 fn max_lag(config: &BulkheadConfig, is_server: bool) -> Option<Duration> {
     let max_lag = config.max_lag.or(is_server.then_some(SERVER_MAX_LAG))?;
     (config.enabled && max_lag != Duration::MAX).then_some(max_lag)
 }
 
 /// Returns the lag at which shedding starts for a call of normal priority. A request waits about as
-/// long in the kernel as in the runtime, so a lag of half its time makes it late.
+/// long in the kernel as in the runtime, so it misses its deadline once the lag exceeds half of its
+/// remaining time.
 fn lag_limit(max_lag: Duration, time_left: Duration) -> Duration {
     max_lag.min(quarters(time_left, 2).max(MIN_LAG_LIMIT))
 }
 
+/// Returns `count` quarters of `time`.
 fn quarters(time: Duration, count: u32) -> Duration {
     let quarter = time.checked_div(4).unwrap_or_default();
     quarter.saturating_mul(count)
 }
 
-/// Whether the runtime is overloaded. A burst may reach the whole limit. Under an overload, every
-/// call waits for about the limit, so it is halved.
+/// Tracks whether the runtime is overloaded. A burst may use the whole lag limit. During a lasting
+/// overload every call would wait about that long, so the limit is halved.
 #[derive(Debug, Default)]
 struct Overload {
     /// The time and the lag of the last rejection.
@@ -244,7 +248,7 @@ impl Overload {
         let overload_time = MIN_OVERLOAD_TIME.max(limit.saturating_mul(2));
         let is_recent = |(at, _)| now.saturating_duration_since(at) < overload_time;
         let (lag, limit) = if self.last.is_some_and(is_recent) {
-            // An estimate rejects calls only in an overload that was measured.
+            // The estimate `lag.admitted` counts only after measured lag has shown an overload.
             let carried_over = quarters(lag.carried_over, 2);
             (
                 lag.age.max(lag.admitted).max(carried_over),
@@ -267,14 +271,15 @@ impl Overload {
     }
 }
 
-/// The calls of each key that are in flight or wait. A key without calls has no entry.
+/// Counts the calls of each key that are in flight or queued. A key without calls has no entry.
 #[derive(Debug, Default)]
 struct KeyCounts {
     calls: HashMap<CallerKey, u32>,
     seen: SeenKeys,
 }
 
-/// The keys that the layer has seen. A single key has no others to leave room for.
+/// The keys that the layer has seen. The default `key_concurrency` applies only after a second key,
+/// because a single client may use all permits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum SeenKeys {
     #[default]
@@ -293,7 +298,7 @@ impl KeyCounts {
             SeenKeys::Several
         };
         let calls = self.calls.entry(key).or_default();
-        // A limit is at least 1, so a rejected key had its entry before.
+        // A limit is at least 1, so a rejection never leaves an empty entry behind.
         let is_below_limit = *calls < config.key_limit(is_only);
         if is_below_limit {
             *calls = calls.saturating_add(1);

@@ -1,4 +1,4 @@
-//! The lag and its limit, in generated traffic on a model of one thread of tokio.
+//! Tests shedding by lag, with generated traffic on a model of one tokio thread.
 
 use std::collections::VecDeque;
 
@@ -49,7 +49,7 @@ fn traffic(seed: u64, work: Duration, load: f64) -> Vec<Request> {
     (0..2000).map(request).collect()
 }
 
-/// Each handler computes after `wait`, or at once if that is `None`.
+/// Simulates a server. Each handler computes after `wait`, or immediately if that is `None`.
 fn serve(requests: Vec<Request>, limit: Duration, wait: Option<Duration>) -> Results {
     let (start, mut now) = (time::now(), Duration::ZERO);
     let (mut sockets, mut queue) = (VecDeque::from(requests), VecDeque::new());
@@ -117,7 +117,7 @@ fn percent_served(results: &Results, level: Priority) -> usize {
     100 * own.clone().filter(|(_, end)| end.is_some()).count() / own.count()
 }
 
-/// The work of a call and the time of its caller.
+/// Pairs of a call's CPU time and its caller's timeout, in milliseconds.
 const WORKLOADS: [(u32, u32); 4] = [(1, 200), (5, 300), (20, 500), (200, 5000)];
 
 #[test]
@@ -149,7 +149,7 @@ fn overload_keeps_responses_timely_and_respects_priority() {
 #[test]
 fn responses_stay_timely_if_handlers_compute_after_a_wait() {
     for seed in 100..105 {
-        // With shorter work, the run would end soon after the start of the overload.
+        // With shorter work, the simulation would end soon after the start of the overload.
         for (work, time) in [(20 * MS, 500 * MS), (200 * MS, 5000 * MS)] {
             for wait in [Duration::ZERO, MS, 30 * MS] {
                 let limit = lag_limit(SERVER_MAX_LAG, time);
@@ -186,7 +186,7 @@ fn half_load_rejects_no_call_of_normal_priority() {
 fn single_stall_rejects_nothing() {
     for seed in 100..110 {
         for stall in [300 * MS, 5000 * MS, 3_600_000 * MS] {
-            // The calls that gather during the stall are little work.
+            // Short calls, so that those that pile up during the stall cause no overload.
             let mut requests = traffic(seed, MS / 100, 0.01);
             requests[1000].work = stall;
             let results = serve(

@@ -1,9 +1,9 @@
-//! The queue of waiting calls, by level and in order of arrival.
+//! The queue of waiting calls, by priority level and in order of arrival.
 //!
 //! # Invariants
 //! - I1: the cost of each operation does not depend on the number of waiting calls.
 //! - I2: slots are reused once their call has left or has taken its permit. Memory is used for the
-//!   highest number of simultaneous places so far, and none before the first call waits.
+//!   highest number of simultaneous waiting calls so far, and none before the first call waits.
 //! - I3: a used ticket has no effect.
 //! - I4: no call is granted a permit while a call of a higher level is waiting.
 //!
@@ -32,7 +32,7 @@ pub(super) struct Waiters {
 struct List {
     oldest: Link,
     newest: Link,
-    /// Since when there have been waiting calls of this level or a higher one.
+    /// The time since which calls of this level or a higher one have been waiting without a break.
     backlog_since: Option<Instant>,
 }
 
@@ -58,7 +58,7 @@ enum SlotState {
     Granted,
 }
 
-/// Identifies one place in the queue.
+/// Identifies one call's slot in the queue.
 #[derive(Debug)]
 pub(super) struct Ticket {
     index: u32,
@@ -70,7 +70,7 @@ impl Waiters {
         self.waiting
     }
 
-    /// Returns how long a call of this level has not had the queue for itself.
+    /// Returns how long calls of this level or a higher one have been waiting without a break.
     pub(super) fn backlog(&mut self, level: Priority, now: Instant) -> Duration {
         let since = self.list(level).backlog_since;
         since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
@@ -155,7 +155,7 @@ impl Waiters {
         self.slots.get_mut(usize::try_from(index).ok()?)
     }
 
-    /// Returns the state of the place that `ticket` identifies, unless the ticket was used (I3).
+    /// Returns the state of the slot that `ticket` identifies, unless the ticket was used (I3).
     fn state_of(&mut self, ticket: &Ticket) -> Option<&mut SlotState> {
         let slot = self.slot(ticket.index)?;
         (slot.generation == ticket.generation).then_some(&mut slot.state)

@@ -1,26 +1,28 @@
 //! Measures the calls that begin in a short time, for an adaptive limit.
 //!
-//! This file uses nothing of the crate; see `gradient.rs`.
+//! This file imports nothing from the crate; see `gradient.rs`.
 
 use std::time::Duration;
 
 use super::Signal;
 use super::growth::CallGroup;
 
-/// Shorter calls count with this duration, because they vary with the scheduler.
+/// Shorter latencies are rounded up to this, because they mostly measure the scheduler.
 const MIN_LATENCY: Duration = Duration::from_millis(1);
-/// Each half of a window takes calls for at least this time, and until it has this number. So a
-/// short pause of the service does not fill a window, and its mean is within about a third.
+/// Each half of a window collects at least this time and this number of calls. So a short pause of
+/// the service cannot fill a window, and the mean latency is accurate to about a third.
 const HALF_MIN_TIME: Duration = Duration::from_millis(125);
 pub(super) const HALF_MIN_CALLS: u32 = 25;
-/// The mean of fewer results is chance.
+/// With fewer results than this, a mean depends too much on chance.
 pub(super) const MIN_RESULTS: u32 = 10;
-/// One call in this many is an exception: a window does not wait for it, and it may time out.
+/// One call in this many may be an outlier. A window does not wait for outliers, and fewer
+/// overloads than that are not a sign of a queue.
 const CALLS_PER_OUTLIER: u32 = 10;
-/// The shortest wait for the other calls, some of which may never end. It is twice the default
-/// timeout.
+/// A closed window waits at least this long for missing results, since some calls may never end. It
+/// is twice the default timeout.
 const MIN_RESULT_WAIT: Duration = Duration::from_secs(60);
-/// A window waits this multiple of the time that the last one needed, so it follows longer calls.
+/// A window waits for results this multiple of the time that the previous window needed. So the
+/// wait adapts to long calls.
 const RESULT_WAIT_FACTOR: u32 = 2;
 /// The standard errors on each side of a 95 % confidence interval.
 const STANDARD_ERRORS: f64 = 2.0;
@@ -39,7 +41,7 @@ pub(crate) struct Sample {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
-    /// The window was closed.
+    /// The call belongs to no window, because it began while the window was closed.
     Outside,
     /// One of the first [`MIN_RESULTS`] calls of the first half.
     Early,
@@ -48,7 +50,7 @@ enum Position {
 }
 
 impl Sample {
-    /// Returns a call that belongs to no window.
+    /// Returns the sample of a call that belongs to no window.
     pub(crate) fn outside(now: Duration) -> Self {
         Self {
             window: 0,
@@ -71,14 +73,14 @@ impl Sample {
     }
 }
 
-/// The calls between two decisions.
+/// The calls that are measured between two adjustments of the limit.
 #[derive(Debug, Default)]
 pub(super) struct Window {
     number: u16,
     pub(super) opened: Duration,
-    /// The time since which the window takes no further calls.
+    /// The time at which the window stopped accepting calls.
     closed: Option<Duration>,
-    /// The longest wait for its calls, unless that is below [`MIN_RESULT_WAIT`].
+    /// The longest wait for results after closing. At least [`MIN_RESULT_WAIT`] applies.
     result_wait: Duration,
     calls: u32,
     calls_in_second_half: u32,
@@ -98,7 +100,7 @@ pub(super) struct Window {
 impl Window {
     /// Returns the window that follows this one.
     pub(super) fn next(&self, now: Duration) -> Self {
-        // Without results, the calls needed at least all the time that they had.
+        // With too few results, assume that the calls needed all the time until now.
         let needed = if self.ended < MIN_RESULTS {
             now
         } else {
@@ -114,7 +116,7 @@ impl Window {
         }
     }
 
-    /// Returns a window that follows this one, and inherits nothing.
+    /// Returns the next window, without the wait for results that it would derive from this one.
     pub(super) fn next_after_pause(&self, now: Duration) -> Self {
         Self {
             result_wait: Duration::ZERO,
@@ -122,7 +124,7 @@ impl Window {
         }
     }
 
-    /// Returns true if the window has waited this long for enough calls.
+    /// Returns true if the window is still collecting calls after `time`.
     pub(super) fn is_open_for(&self, time: Duration, now: Duration) -> bool {
         self.closed.is_none() && now.saturating_sub(self.opened) >= time
     }
@@ -185,7 +187,7 @@ impl Window {
         }
     }
 
-    /// Returns true once nine in ten calls have ended, or the patience has run out.
+    /// Returns true once nine in ten calls have ended, or the wait for their results is over.
     pub(super) fn is_complete(&self, now: Duration) -> bool {
         self.closed.is_some_and(|closed| {
             self.calls.saturating_sub(self.ended) <= self.calls / CALLS_PER_OUTLIER
@@ -197,7 +199,7 @@ impl Window {
         self.sum_in_flight / f64::from(self.calls)
     }
 
-    /// Returns the successes as a share of successes and overloads, unless these are too few.
+    /// Returns the successes as a share of successes and overloads, or `None` if there are too few.
     pub(super) fn share_of_successes(&self) -> Option<f64> {
         let results = self.successes.saturating_add(self.overloads);
         (results >= MIN_RESULTS).then(|| f64::from(self.successes) / f64::from(results))
@@ -212,8 +214,9 @@ impl Window {
         self.halves.iter().all(|half| half.has_call_within(seconds))
     }
 
-    /// Returns the mean duration of the successes in seconds, between the ends of its 95 %
-    /// confidence interval. It is the mean of the square roots, so a few slow calls weigh less.
+    /// Returns the latency of the successes in seconds as `[low, mean, high]`, with a 95 %
+    /// confidence interval. It averages square roots and squares the result, so a few slow calls
+    /// weigh less.
     pub(super) fn latency(&self) -> Option<[f64; 3]> {
         let count = f64::from(self.successes);
         let mean = self.sum_roots / count;
