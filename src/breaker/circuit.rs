@@ -23,13 +23,13 @@ use crate::time::{self, Instant};
 use crate::value::{Name, Rng};
 
 use super::config::BreakerConfig;
-use super::evidence::Failed;
 use super::half_open::{ProbeId, ProbeResult};
 use super::hung_calls::Cancellation;
 use super::log::{CircuitLog, Facts};
 use super::open_duration::BadResult;
 use super::permit::{Permit, Role};
 use super::policy::Policy;
+use super::policy::outage::Failed;
 use super::report::{KINDS, Reports};
 use super::shards::Shards;
 use super::state::{AdmittedAs, BreakerSnapshot, Epoch, Mode, Rejected, State, Transition};

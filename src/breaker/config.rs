@@ -308,13 +308,6 @@ impl BreakerConfig {
         }
     }
 
-    /// Returns true if no setting asks for more than one sign of life to end an outage.
-    pub(super) fn closes_at_first_sign(&self) -> bool {
-        self.chosen_rule() == Rule::Outage
-            && *self.probe_successes == 1
-            && self.slow_ratio.is_none()
-    }
-
     /// Returns true if a call of this duration is slow.
     #[inline]
     pub(super) fn is_slow(&self, took: Duration) -> bool {

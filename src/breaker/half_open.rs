@@ -13,17 +13,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::classify::{Failure, Outcome};
 use crate::time::{self, Instant};
 
 use super::config::BreakerConfig;
-use super::open_duration::small_part;
+use super::policy::old_keys::ProbeFailures;
+use super::policy::outage::small_part;
 
 pub(super) const PROBES_MAX: u8 = 64;
-
-/// The time for which probes with old idempotency keys may keep other calls out. It is the default
-/// window, and spans the usual gaps between bursts of new requests.
-const STALE_PROBES: Duration = Duration::from_secs(10);
 
 /// Waits for `needed` successes among `allowed` probes.
 #[derive(Debug)]
@@ -35,20 +31,14 @@ pub(super) struct HalfOpen {
     needed: u8,
     is_textbook: bool,
     /// The age at which a running probe stops blocking others, and the age at which it fails.
-    hang_after: Duration,
+    pub(super) hang_after: Duration,
     pub(super) lease: Duration,
     pub(super) successes: u8,
-    failures: u8,
-    /// The ignored probes with old idempotency keys. They become failures if another probe fails.
-    stale: u8,
+    pub(super) failures: ProbeFailures,
     /// The time from which the next probe is welcome. `None` means never, here and below.
-    due: Option<Instant>,
+    pub(super) due: Option<Instant>,
     /// Every call is a probe until then.
-    unlimited_until: Option<Instant>,
-    /// The probes with a lower id had begun when a call last found no free slot.
-    id_at_rejection: u32,
-    /// The time since which probes with old idempotency keys have kept other calls out.
-    crowded_since: Option<Instant>,
+    pub(super) unlimited_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +48,7 @@ struct Probe {
     blocks_until: Option<Instant>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ProbeId(u32);
 
 /// The effect of a probe's result.
@@ -85,24 +75,9 @@ impl HalfOpen {
             hang_after,
             lease: *config.probe_lease,
             successes: 0,
-            failures: 0,
-            stale: 0,
+            failures: ProbeFailures::default(),
             due: Some(due),
             unlimited_until: Some(due),
-            id_at_rejection: 0,
-            crowded_since: None,
-        }
-    }
-
-    /// After a pause without calls, admits all calls for as long as the pause. The next call may be
-    /// the first of a burst, and the last failure is old evidence.
-    ///
-    /// A pause is longer than the open duration, and than `least`.
-    pub(super) fn make_up_for_pause(&mut self, least: Duration, now: Instant) {
-        let pause = now.saturating_duration_since(self.due.unwrap_or(now));
-        if pause > self.hang_after.max(least) {
-            let later = |(old, new): (Instant, Instant)| old.max(new);
-            self.unlimited_until = self.unlimited_until.zip(time::after(now, pause)).map(later);
         }
     }
 
@@ -130,14 +105,14 @@ impl HalfOpen {
     /// Returns whether a call would be admitted as a probe, and remembers a rejection.
     pub(super) fn would_admit(&mut self, now: Instant) -> Result<(), Option<Instant>> {
         let is_ahead = |until: &Option<Instant>| until.is_none_or(|until| now < until);
-        let settled = self.successes.saturating_add(self.failures);
+        let settled = self.successes.saturating_add(self.failures.count());
         let places = usize::from(self.allowed.saturating_sub(settled));
         let newest = self.running.iter().rev().take(places);
         let blocking = newest.map(|probe| probe.blocks_until).filter(is_ahead);
         if is_ahead(&self.unlimited_until) || blocking.clone().count() < places {
             return Ok(());
         }
-        self.id_at_rejection = self.next_id;
+        self.failures.record_rejection(ProbeId(self.next_id));
         Err(blocking.fold(None, time::sooner))
     }
 
@@ -148,28 +123,6 @@ impl HalfOpen {
         } else {
             ProbeResult::Late
         }
-    }
-
-    /// Records a probe that got the failure of an earlier call. Returns how it counts.
-    ///
-    /// Such a probe has not reached the handler, so it fails only together with another probe.
-    /// If it never failed, it could take the last slot that the failed probes have left.
-    pub(super) fn stale_outcome(&mut self, probe: ProbeId, now: Instant) -> Outcome {
-        if self.failures > 0 {
-            return Outcome::Failure(Failure::transient());
-        }
-        // A worker that sends its oldest keys first may never give the slot to a new request.
-        let has_kept_a_call_out = probe.0 < self.id_at_rejection;
-        if has_kept_a_call_out {
-            let since = *self.crowded_since.get_or_insert(now);
-            // An older probe may still fail.
-            let is_oldest = self.running.front().is_some_and(|it| it.id == probe);
-            if is_oldest && now.saturating_duration_since(since) >= STALE_PROBES {
-                return Outcome::Success;
-            }
-        }
-        self.stale = self.stale.saturating_add(1);
-        Outcome::Ignored
     }
 
     /// Ends a probe without a result. Returns true if it was still running.
@@ -189,7 +142,7 @@ impl HalfOpen {
         let end = |probe: &Probe| time::after(probe.started, lease).filter(|end| *end <= now);
         let mut count = self.running.partition_point(|probe| end(probe).is_some());
         if self.is_textbook {
-            let spare = self.spare().saturating_sub(self.failures);
+            let spare = self.spare().saturating_sub(self.failures.count());
             count = count.min(usize::from(spare).saturating_add(1));
         }
         let last = self.running.drain(..count).next_back()?;
@@ -208,6 +161,11 @@ impl HalfOpen {
         Some(now.saturating_duration_since(probe.started))
     }
 
+    /// Returns true if `probe` is the oldest probe in flight.
+    pub(super) fn is_oldest(&self, probe: ProbeId) -> bool {
+        self.running.front().is_some_and(|it| it.id == probe)
+    }
+
     /// Returns the number of probes that may fail.
     const fn spare(&self) -> u8 {
         self.allowed.saturating_sub(self.needed)
@@ -217,12 +175,11 @@ impl HalfOpen {
         if success {
             self.successes = self.successes.saturating_add(1);
         } else {
-            let stale = std::mem::take(&mut self.stale);
-            self.failures = self.failures.saturating_add(stale).saturating_add(1);
+            self.failures.record_failure();
         }
         if self.successes >= self.needed {
             ProbeResult::Passed
-        } else if self.failures > self.spare() {
+        } else if self.failures.count() > self.spare() {
             ProbeResult::Failed
         } else {
             ProbeResult::Undecided
@@ -381,7 +338,8 @@ mod tests {
                         half_open.expire(now).is_some()
                     }
                 };
-                let settled = usize::from(half_open.successes) + usize::from(half_open.failures);
+                let settled = usize::from(half_open.successes)
+                    + usize::from(half_open.failures.count());
                 prop_assert!(half_open.in_flight() + settled <= usize::from(probes));
                 if decided {
                     return Ok(());

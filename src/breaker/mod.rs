@@ -397,7 +397,6 @@
 mod circuit;
 mod config;
 mod defaults;
-mod evidence;
 #[cfg(feature = "serde")]
 mod file;
 mod future;

@@ -5,16 +5,7 @@ use std::time::Duration;
 use crate::classify::{Failure, Pushback};
 
 use super::config::{BreakerConfig, OnPushback};
-
-/// The breaker accepts to lose one part in this many of the time that a service has been down.
-const PARTS: u32 = 100;
-
-/// A service may always ask for this open duration, the shortest that `Retry-After` can state.
-const PUSHBACK_MIN: Duration = Duration::from_secs(1);
-
-pub(super) fn small_part(time: Duration) -> Duration {
-    time.checked_div(PARTS).unwrap_or_default()
-}
+use super::policy::outage::pushback_limit;
 
 /// A call that failed or was slow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,8 +42,7 @@ pub(super) fn open_duration(
 ) -> Duration {
     let limit = match outage {
         _ if *config.pushback != OnPushback::Extend => Duration::ZERO,
-        // Many services ask for the same time in every response, whenever they will be back.
-        Some(lasted) if config.open_max.is_none() => small_part(lasted).max(PUSHBACK_MIN),
+        Some(lasted) if config.open_max.is_none() => pushback_limit(lasted),
         _ => Duration::MAX,
     };
     let requested = bad.retry_after.unwrap_or_default().min(limit);

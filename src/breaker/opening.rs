@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use crate::value::Ratio;
 
 use super::config::{BreakerConfig, Rule};
-use super::evidence::Evidence;
+use super::policy::outage::Evidence;
 use super::state::Cause;
 use super::window::Counts;
 

@@ -17,29 +17,38 @@
 //!
 //! The invariants of the probes are in `half_open`.
 
+mod control;
+mod expiry;
+pub(super) mod old_keys;
+pub(super) mod outage;
 mod transitions;
 mod trial;
 
 use std::time::Duration;
 
-use crate::classify::Outcome;
-use crate::failure_history::{FailureExpiry, TTL_FROM_END};
+use crate::failure_history::FailureExpiry;
 use crate::time::Instant;
 
 use super::config::BreakerConfig;
-use super::evidence::Evidence;
 use super::half_open::{HalfOpen, ProbeId, ProbeResult};
 use super::hung_calls::{Cancellation, Departures};
-use super::open_duration::{BadResult, small_part, trip_duration};
+use super::open_duration::{BadResult, trip_duration};
 use super::opening::{self, CallStats};
 use super::ramp::Ramp;
-use super::state::{AdmittedAs, Cause, Epoch, Mode, Opened, Phase, Rejected, State, Transition};
+use super::state::{AdmittedAs, Cause, Epoch, Mode, Phase, Rejected, State, Transition};
 
-/// The probes that must outlive the failures to end an outage. One or two may be slow failures.
-const SURVIVORS: usize = 3;
+use outage::Evidence;
 
-/// A probe of this age may hang. The bad results then wait for its end before they expire.
-const SUSPECT_PROBE: Duration = Duration::from_secs(10);
+#[derive(Debug)]
+enum CircuitState {
+    Closed(Option<Ramp>),
+    /// Open until this instant; `None` means until it is reset.
+    Open(Option<Instant>),
+    /// Boxed: few circuits are half-open, and this state would enlarge all of them.
+    HalfOpen(Box<HalfOpen>),
+    ForcedOpen,
+    Disabled,
+}
 
 /// Decides transitions and admissions. It owns no clock, lock or random source.
 ///
@@ -71,17 +80,6 @@ struct Probing {
     outage_since: Option<Instant>,
 }
 
-#[derive(Debug)]
-enum CircuitState {
-    Closed(Option<Ramp>),
-    /// Open until this instant; `None` means until it is reset.
-    Open(Option<Instant>),
-    /// Boxed: few circuits are half-open, and this state would enlarge all of them.
-    HalfOpen(Box<HalfOpen>),
-    ForcedOpen,
-    Disabled,
-}
-
 impl Policy {
     pub(super) fn new(config: BreakerConfig) -> Self {
         let state = if config.enabled {
@@ -106,17 +104,6 @@ impl Policy {
             departures: Departures::default(),
             probing: None,
         }
-    }
-
-    /// Counts probes as failed if their lease has ended.
-    ///
-    /// If this opens the circuit, the open duration begins when the lease ended, not at `now`.
-    pub(super) fn expire(&mut self, now: Instant, draw: u64) -> Option<Transition> {
-        let CircuitState::HalfOpen(half_open) = &mut self.state else {
-            return None;
-        };
-        let lost = half_open.expire(now)?;
-        Some(self.reopen(lost, None, draw))
     }
 
     /// Decides whether to admit a call. The first call after the open duration becomes a probe.
@@ -144,8 +131,7 @@ impl Policy {
             }
             CircuitState::HalfOpen(half_open) => {
                 if let Some(lasted) = outage {
-                    let least = self.evidence.shortest_pause().max(small_part(lasted));
-                    half_open.make_up_for_pause(least, now);
+                    self.evidence.make_up_for_pause(half_open, lasted, now);
                 }
                 half_open.admit(now).map(AdmittedAs::Probe)
             }
@@ -155,64 +141,6 @@ impl Policy {
         };
         let admission = admission.map_err(|until| Rejected::until(until, epoch, now));
         (admission, transition)
-    }
-
-    /// Returns whether a call would be admitted.
-    pub(super) fn would_admit(&mut self, now: Instant) -> Result<(), Rejected> {
-        if self.lapsed_at(now).is_some() || self.do_probes_survive(now) {
-            return Ok(());
-        }
-        match &mut self.state {
-            CircuitState::HalfOpen(half_open) => {
-                let reject = |until| Rejected::until(until, self.epoch, now);
-                half_open.would_admit(now).map_err(reject)
-            }
-            _ => self.phase().check(|| now).unwrap_or(Ok(())),
-        }
-    }
-
-    /// Returns true if results of calls of `epoch` may open the circuit.
-    pub(super) fn may_open(&self, epoch: Epoch) -> bool {
-        self.epoch == epoch && matches!(self.state, CircuitState::Closed(_))
-    }
-
-    /// Returns true if the circuit has only been open and half-open since `epoch`.
-    pub(super) fn is_probing_since(&self, epoch: Epoch) -> bool {
-        self.probing.is_some_and(|probing| probing.since <= epoch)
-    }
-
-    /// Returns true if a call that was cancelled at this age counts as a failure.
-    pub(super) fn counts_cancelled(
-        &mut self,
-        how: Cancellation,
-        age: Duration,
-        now: Instant,
-    ) -> bool {
-        let usual = self.evidence.results.usual_duration();
-        let run = self.evidence.results.streak();
-        how.is_failure(&self.config, age, usual)
-            && self.departures.counts(&self.config, run, age, now)
-    }
-
-    /// Forgets the bad results of a closed circuit if they had expired when a call `began`. Returns
-    /// true if the statistics must forget them too.
-    #[must_use]
-    pub(super) fn forget_expired(&mut self, began: Instant) -> bool {
-        let has_expired = self.expired_at(began).is_some();
-        if has_expired {
-            self.expiry = FailureExpiry::default();
-            self.evidence.reset_streak();
-        }
-        has_expired
-    }
-
-    /// Records the times of a call with a bad result. A circuit that stays open for long remembers
-    /// it longer, so that calls which are rarer than a minute can open it.
-    pub(super) fn remember(&mut self, began: Instant, now: Instant) {
-        self.expiry.record(began, now);
-        let open = self.config.open_max.filter(|max| *max != Duration::MAX);
-        let open = open.unwrap_or(*self.config.open_base);
-        self.expiry.extend(now, open.saturating_add(TTL_FROM_END));
     }
 
     /// Opens the circuit if a bad result of `epoch` exceeds a limit. `stats` already include the
@@ -265,12 +193,15 @@ impl Policy {
         (result, transition)
     }
 
-    /// Records the success of an ordinary call of an earlier epoch.
-    pub(super) fn succeed_late(&mut self, took: Duration, now: Instant) -> Option<Transition> {
-        self.outage(now)
-            .filter(|_| self.evidence.began_in_run(took, now))?;
-        self.evidence.record_successes(1, took);
-        Some(self.close(now))
+    /// Counts probes as failed if their lease has ended.
+    ///
+    /// If this opens the circuit, the open duration begins when the lease ended, not at `now`.
+    pub(super) fn expire(&mut self, now: Instant, draw: u64) -> Option<Transition> {
+        let CircuitState::HalfOpen(half_open) = &mut self.state else {
+            return None;
+        };
+        let lost = half_open.expire(now)?;
+        Some(self.reopen(lost, None, draw))
     }
 
     /// Ends a probe of `epoch` without a result. Returns true if this released its slot.
@@ -280,59 +211,41 @@ impl Policy {
             .is_some_and(|half_open| half_open.release(probe))
     }
 
-    pub(super) fn stale_outcome(&mut self, epoch: Epoch, probe: ProbeId, now: Instant) -> Outcome {
-        let Some(half_open) = self.half_open(epoch) else {
-            return Outcome::Ignored;
-        };
-        let outcome = half_open.stale_outcome(probe, now);
-        if outcome == Outcome::Success {
-            // The outage may go on. If its failures counted as usual, the circuit would open late.
-            self.evidence.reset_streak();
+    /// Returns whether a call would be admitted.
+    pub(super) fn would_admit(&mut self, now: Instant) -> Result<(), Rejected> {
+        if self.lapsed_at(now).is_some() || self.do_probes_survive(now) {
+            return Ok(());
         }
-        outcome
-    }
-
-    /// Rejects all calls until the circuit is reset.
-    pub(super) fn force_open(&mut self) -> Transition {
-        let opened = Opened {
-            cause: Cause::Handle,
-            duration: None,
-        };
-        self.enter(CircuitState::ForcedOpen, Some(opened))
-    }
-
-    /// Admits all calls until the circuit is reset.
-    pub(super) fn disable(&mut self) -> Transition {
-        self.enter(CircuitState::Disabled, None)
-    }
-
-    /// Closes the circuit and resets the open duration to `open_base`.
-    pub(super) fn reset(&mut self) -> Transition {
-        self.failed_probations = 0;
-        self.evidence = Evidence::default();
-        self.expiry = FailureExpiry::default();
-        self.enter(CircuitState::Closed(None), None)
-    }
-
-    /// Opens the circuit for `duration`.
-    pub(super) fn open_for(&mut self, duration: Duration, now: Instant) -> Transition {
-        self.expiry = FailureExpiry::default();
-        self.open(now, duration, Cause::Handle)
-    }
-
-    /// Replaces the settings. An open duration, half-open state or ramp that has begun keeps the
-    /// old ones, except the lease. The state changes only if the breaker is turned on or off.
-    pub(super) fn reconfigure(&mut self, config: BreakerConfig) -> Option<Transition> {
-        let (was_enabled, is_enabled) = (self.config.enabled, config.enabled);
-        if let CircuitState::HalfOpen(half_open) = &mut self.state {
-            half_open.lease = *config.probe_lease;
+        match &mut self.state {
+            CircuitState::HalfOpen(half_open) => {
+                let reject = |until| Rejected::until(until, self.epoch, now);
+                half_open.would_admit(now).map_err(reject)
+            }
+            _ => self.phase().check(|| now).unwrap_or(Ok(())),
         }
-        self.config = config;
-        match (was_enabled, is_enabled) {
-            (true, false) => Some(self.disable()),
-            (false, true) => Some(self.reset()),
-            (true, true) | (false, false) => None,
-        }
+    }
+
+    /// Returns true if results of calls of `epoch` may open the circuit.
+    pub(super) fn may_open(&self, epoch: Epoch) -> bool {
+        self.epoch == epoch && matches!(self.state, CircuitState::Closed(_))
+    }
+
+    /// Returns true if the circuit has only been open and half-open since `epoch`.
+    pub(super) fn is_probing_since(&self, epoch: Epoch) -> bool {
+        self.probing.is_some_and(|probing| probing.since <= epoch)
+    }
+
+    /// Returns true if a call that was cancelled at this age counts as a failure.
+    pub(super) fn counts_cancelled(
+        &mut self,
+        how: Cancellation,
+        age: Duration,
+        now: Instant,
+    ) -> bool {
+        let usual = self.evidence.results.usual_duration();
+        let run = self.evidence.results.streak();
+        how.is_failure(&self.config, age, usual)
+            && self.departures.counts(&self.config, run, age, now)
     }
 
     pub(super) fn phase(&self) -> Phase {
@@ -386,58 +299,5 @@ impl Policy {
             CircuitState::HalfOpen(half_open) if self.epoch == epoch => Some(half_open),
             _ => None,
         }
-    }
-
-    /// Returns the instant at which the reason for an open or half-open circuit has expired.
-    fn lapsed_at(&self, now: Instant) -> Option<Instant> {
-        let may_lapse = match &self.state {
-            CircuitState::Open(until) => until.is_some(),
-            CircuitState::HalfOpen(half_open) => half_open.age_of(0, now) < Some(SUSPECT_PROBE),
-            CircuitState::Closed(_) | CircuitState::ForcedOpen | CircuitState::Disabled => false,
-        };
-        self.expired_at(now).filter(|_| may_lapse)
-    }
-
-    /// Returns the instant at which the bad results have expired, if they have.
-    fn expired_at(&self, now: Instant) -> Option<Instant> {
-        let passed = self.expiry.passed_at(now);
-        passed.filter(|_| self.config.forgets_failures())
-    }
-
-    /// Returns the age of the outage, if any sign of life closes the circuit.
-    fn outage(&self, now: Instant) -> Option<Duration> {
-        let since = self.probing?.outage_since?;
-        let lasted = now.saturating_duration_since(since);
-        self.config.closes_at_first_sign().then_some(lasted)
-    }
-
-    fn settle_late(
-        &mut self,
-        epoch: Epoch,
-        is_good: bool,
-        held: Duration,
-        now: Instant,
-    ) -> (ProbeResult, Option<Transition>) {
-        let is_in_time = held < *self.config.probe_lease && self.is_probing_since(epoch);
-        let counts = is_good && is_in_time && !self.config.is_textbook();
-        let current = self.half_open(self.epoch).map_or(0, |it| it.successes);
-        let Some(probing) = self.probing.as_mut().filter(|_| counts) else {
-            return (ProbeResult::Late, None);
-        };
-        probing.late_successes = probing.late_successes.saturating_add(1);
-        if probing.late_successes.saturating_add(current) < *self.config.probe_successes {
-            return (ProbeResult::Undecided, None);
-        }
-        (ProbeResult::Passed, Some(self.close(now)))
-    }
-
-    /// Returns true if several probes have outlived the failures of an outage. Their successes may
-    /// take minutes, in which all other calls would be rejected.
-    fn do_probes_survive(&self, now: Instant) -> bool {
-        let CircuitState::HalfOpen(half_open) = &self.state else {
-            return false;
-        };
-        let age = half_open.age_of(SURVIVORS - 1, now);
-        self.outage(now).is_some() && age.is_some_and(|age| self.evidence.survives(age))
     }
 }

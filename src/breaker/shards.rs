@@ -10,10 +10,10 @@ use crate::sync::{Lock, MutexGuard, Sharded};
 use crate::time::{self, Instant};
 
 use super::config::{BreakerConfig, CONSECUTIVE_MAX};
-use super::evidence::Activity;
 use super::hung_calls::{InFlight, Period};
 use super::opening::CallStats;
 use super::permit::{Permit, Role};
+use super::policy::outage::Activity;
 use super::state::{Epoch, Phase, Rejected};
 use super::window::{CountWindow, Counts, Sample, TimeWindow, Window};
 

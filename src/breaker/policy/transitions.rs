@@ -35,15 +35,6 @@ impl Policy {
         self.enter(CircuitState::Closed(ramp), None)
     }
 
-    /// Closes a circuit whose bad results expired at this instant. A ramp has run since then.
-    pub(super) fn lapse(&mut self, at: Instant) -> Transition {
-        self.evidence.reset_streak();
-        Transition {
-            is_lapse: true,
-            ..self.close(at)
-        }
-    }
-
     pub(super) fn reopen(&mut self, now: Instant, bad: Option<BadResult>, draw: u64) -> Transition {
         self.failed_probations = self.failed_probations.saturating_add(1);
         let bad = bad.unwrap_or_default();

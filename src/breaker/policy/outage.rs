@@ -10,10 +10,14 @@
 use std::mem::take;
 use std::time::Duration;
 
+use crate::breaker::config::{BreakerConfig, Rule};
+use crate::breaker::half_open::{HalfOpen, ProbeResult};
+use crate::breaker::state::{Epoch, Transition};
+use crate::breaker::window::{Counts, Window};
 use crate::failure_history::FailureHistory;
-use crate::time::Instant;
+use crate::time::{self, Instant};
 
-use super::window::{Counts, Window};
+use super::{CircuitState, Policy};
 
 /// The failures that outweigh one call that may still succeed. If it does, opening costs 2 %.
 const FAILURES_PER_PENDING: f64 = 50.0;
@@ -25,22 +29,31 @@ const PAYOFF: u32 = 10;
 /// Calls that came one at a time are no burst after a shorter pause. It is the default window.
 const LONG_PAUSE: Duration = Duration::from_secs(10);
 
+/// The probes that must outlive the failures to end an outage. One or two may be slow failures.
+const SURVIVORS: usize = 3;
+
+/// The breaker accepts to lose one part in this many of the time that a service has been down.
+const PARTS: u32 = 100;
+
+/// A service may always ask for this open duration, the shortest that `Retry-After` can state.
+const PUSHBACK_MIN: Duration = Duration::from_secs(1);
+
 /// The calls of all shards since they were last asked.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Activity {
-    pub(super) began: u64,
-    pub(super) successes: u64,
+pub(in crate::breaker) struct Activity {
+    pub(in crate::breaker) began: u64,
+    pub(in crate::breaker) successes: u64,
     /// The total duration of the successes, in nanoseconds.
-    pub(super) took: u64,
+    pub(in crate::breaker) took: u64,
     /// The latest start of a success, in nanoseconds since the circuit's origin.
-    pub(super) latest_success: u64,
+    pub(in crate::breaker) latest_success: u64,
     /// The current number. It is negative in a shard that ends the calls of other shards.
-    pub(super) in_flight: i64,
+    pub(in crate::breaker) in_flight: i64,
 }
 
 impl Activity {
     /// Moves the counts of a shard into this sum. The shard keeps its calls in flight.
-    pub(super) fn take_from(&mut self, shard: &mut Self) {
+    pub(in crate::breaker) fn take_from(&mut self, shard: &mut Self) {
         self.began = self.began.saturating_add(take(&mut shard.began));
         self.successes = self.successes.saturating_add(take(&mut shard.successes));
         self.took = self.took.saturating_add(take(&mut shard.took));
@@ -51,16 +64,16 @@ impl Activity {
 
 /// A failed call.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Failed {
+pub(in crate::breaker) struct Failed {
     /// In nanoseconds since the circuit's origin.
-    pub(super) began: u64,
-    pub(super) took: Duration,
-    pub(super) is_timeout: bool,
+    pub(in crate::breaker) began: u64,
+    pub(in crate::breaker) took: Duration,
+    pub(in crate::breaker) is_timeout: bool,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Evidence {
-    pub(super) results: FailureHistory,
+pub(in crate::breaker) struct Evidence {
+    pub(in crate::breaker) results: FailureHistory,
     run: Option<Run>,
     in_flight: u64,
     latest_success: u64,
@@ -82,7 +95,7 @@ struct Run {
 }
 
 impl Evidence {
-    pub(super) fn observe(&mut self, activity: Activity) {
+    pub(in crate::breaker) fn observe(&mut self, activity: Activity) {
         self.in_flight = u64::try_from(activity.in_flight).unwrap_or(0);
         self.latest_success = activity.latest_success;
         if let Some(mean) = activity.took.checked_div(activity.successes) {
@@ -92,12 +105,12 @@ impl Evidence {
         }
     }
 
-    pub(super) fn record_successes(&mut self, count: u64, took: Duration) {
+    pub(in crate::breaker) fn record_successes(&mut self, count: u64, took: Duration) {
         self.run = None;
         self.results.record_successes(small(count), took);
     }
 
-    pub(super) fn record_failure(&mut self, failed: Failed, now: Instant) {
+    pub(in crate::breaker) fn record_failure(&mut self, failed: Failed, now: Instant) {
         self.results.record_failure();
         let run = self.run.get_or_insert(Run {
             began: now.checked_sub(failed.took).unwrap_or(now),
@@ -113,7 +126,7 @@ impl Evidence {
         run.took = run.took.saturating_add(failed.took);
     }
 
-    pub(super) const fn reset_streak(&mut self) {
+    pub(in crate::breaker) const fn reset_streak(&mut self) {
         self.run = None;
         self.results.reset_streak();
     }
@@ -125,7 +138,12 @@ impl Evidence {
         clippy::cast_sign_loss,
         reason = "the cast saturates at zero"
     )]
-    pub(super) fn with_pending(&self, ended: Counts, window: Window, lease: Duration) -> u64 {
+    pub(in crate::breaker) fn with_pending(
+        &self,
+        ended: Counts,
+        window: Window,
+        lease: Duration,
+    ) -> u64 {
         let successes = real(ended.calls.saturating_sub(ended.failures));
         // In steady traffic, each call in flight has a predecessor in the window (Little's law).
         let accounted = match (window, self.results.usual_duration()) {
@@ -137,7 +155,7 @@ impl Evidence {
     }
 
     /// Returns true if the service is down, and not merely unlucky or slow to succeed.
-    pub(super) fn is_outage(&self, lease: Duration) -> bool {
+    pub(in crate::breaker) fn is_outage(&self, lease: Duration) -> bool {
         // Calls are rejected for this long after the service has recovered.
         let success = self.results.usual_duration().unwrap_or_default();
         let delay = success.min(self.slow_failure());
@@ -150,8 +168,29 @@ impl Evidence {
         })
     }
 
+    /// After a pause without calls, admits all calls for as long as the pause. The next call may be
+    /// the first of a burst, and the last failure is old evidence.
+    ///
+    /// A pause is longer than the open duration, and than `least`.
+    pub(super) fn make_up_for_pause(
+        &self,
+        half_open: &mut HalfOpen,
+        lasted: Duration,
+        now: Instant,
+    ) {
+        let least = self.shortest_pause().max(small_part(lasted));
+        let pause = now.saturating_duration_since(half_open.due.unwrap_or(now));
+        if pause > half_open.hang_after.max(least) {
+            let later = |(old, new): (Instant, Instant)| old.max(new);
+            half_open.unlimited_until = half_open
+                .unlimited_until
+                .zip(time::after(now, pause))
+                .map(later);
+        }
+    }
+
     /// Returns the shortest pause after which a burst may come.
-    pub(super) fn shortest_pause(&self) -> Duration {
+    fn shortest_pause(&self) -> Duration {
         let is_concurrent = self.run.is_some_and(|run| run.is_concurrent);
         if is_concurrent {
             Duration::ZERO
@@ -161,13 +200,13 @@ impl Evidence {
     }
 
     /// Returns true if a call of this age has outlived the failures, and does not seem to hang.
-    pub(super) fn survives(&self, age: Duration) -> bool {
+    fn survives(&self, age: Duration) -> bool {
         let success = self.results.usual_duration().unwrap_or(Duration::MAX);
         self.slow_failure() < age && age < success.saturating_mul(OUTLIVES)
     }
 
     /// Returns true if a call of this age began no earlier than the run of failures.
-    pub(super) fn began_in_run(&self, age: Duration, now: Instant) -> bool {
+    fn began_in_run(&self, age: Duration, now: Instant) -> bool {
         self.run
             .is_some_and(|run| age <= now.saturating_duration_since(run.began))
     }
@@ -196,6 +235,76 @@ impl Evidence {
         let young = self.mean_failure().div_duration_f64(span).min(1.0);
         (real(self.in_flight) - young * real(run.calls)).max(0.0)
     }
+}
+
+impl Policy {
+    /// Returns the age of the outage, if any sign of life closes the circuit.
+    pub(super) fn outage(&self, now: Instant) -> Option<Duration> {
+        let since = self.probing?.outage_since?;
+        let lasted = now.saturating_duration_since(since);
+        self.config.closes_at_first_sign().then_some(lasted)
+    }
+
+    /// Records the success of an ordinary call of an earlier epoch.
+    pub(in crate::breaker) fn succeed_late(
+        &mut self,
+        took: Duration,
+        now: Instant,
+    ) -> Option<Transition> {
+        self.outage(now)
+            .filter(|_| self.evidence.began_in_run(took, now))?;
+        self.evidence.record_successes(1, took);
+        Some(self.close(now))
+    }
+
+    pub(super) fn settle_late(
+        &mut self,
+        epoch: Epoch,
+        is_good: bool,
+        held: Duration,
+        now: Instant,
+    ) -> (ProbeResult, Option<Transition>) {
+        let is_in_time = held < *self.config.probe_lease && self.is_probing_since(epoch);
+        let counts = is_good && is_in_time && !self.config.is_textbook();
+        let current = self.half_open(self.epoch).map_or(0, |it| it.successes);
+        let Some(probing) = self.probing.as_mut().filter(|_| counts) else {
+            return (ProbeResult::Late, None);
+        };
+        probing.late_successes = probing.late_successes.saturating_add(1);
+        if probing.late_successes.saturating_add(current) < *self.config.probe_successes {
+            return (ProbeResult::Undecided, None);
+        }
+        (ProbeResult::Passed, Some(self.close(now)))
+    }
+
+    /// Returns true if several probes have outlived the failures of an outage. Their successes may
+    /// take minutes, in which all other calls would be rejected.
+    pub(super) fn do_probes_survive(&self, now: Instant) -> bool {
+        let CircuitState::HalfOpen(half_open) = &self.state else {
+            return false;
+        };
+        let age = half_open.age_of(SURVIVORS - 1, now);
+        self.outage(now).is_some() && age.is_some_and(|age| self.evidence.survives(age))
+    }
+}
+
+impl BreakerConfig {
+    /// Returns true if no setting asks for more than one sign of life to end an outage.
+    pub(super) fn closes_at_first_sign(&self) -> bool {
+        self.chosen_rule() == Rule::Outage
+            && *self.probe_successes == 1
+            && self.slow_ratio.is_none()
+    }
+}
+
+/// Returns the longest open duration that a service can request in an outage of this age.
+pub(in crate::breaker) fn pushback_limit(lasted: Duration) -> Duration {
+    // Many services ask for the same time in every response, whenever they will be back.
+    small_part(lasted).max(PUSHBACK_MIN)
+}
+
+pub(in crate::breaker) fn small_part(time: Duration) -> Duration {
+    time.checked_div(PARTS).unwrap_or_default()
 }
 
 fn small(count: u64) -> u32 {
