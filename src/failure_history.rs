@@ -18,7 +18,7 @@ const HANG_MIN: Duration = Duration::from_millis(100);
 
 /// The usual share of failures follows this number of successes. A service that has recovered is
 /// therefore trusted again after about a hundred.
-const MEMORY: f64 = 16.0;
+const RECENT_SUCCESSES: f64 = 16.0;
 
 /// Bad luck explains a run of failures if it is more probable than this. A busy client has a
 /// million runs a day.
@@ -74,8 +74,8 @@ pub(crate) struct FailureHistory {
 impl FailureHistory {
     /// Records successes of this mean duration, which end the run of failures.
     pub(crate) fn record_successes(&mut self, count: u32, took: Duration) {
-        let kept = (1.0 - 1.0 / MEMORY).powf(count.into());
-        let added = MEMORY * (1.0 - kept);
+        let kept = (1.0 - 1.0 / RECENT_SUCCESSES).powf(count.into());
+        let added = RECENT_SUCCESSES * (1.0 - kept);
         self.failures = (self.failures + f64::from(std::mem::take(&mut self.streak))) * kept;
         self.successes = self.successes * kept + added;
         self.took = self.took * kept + added * took.as_secs_f64();
@@ -116,7 +116,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn call_has_hung_after_factor_times_the_usual() {
+    fn call_has_hung_after_a_multiple_of_the_usual_duration() {
         for (usual, limit) in [(None, 100), (Some(MS), 100), (Some(200 * MS), 1000)] {
             assert!(!has_hung((limit - 1) * MS, usual, 5) && has_hung(limit * MS, usual, 5));
         }
@@ -138,27 +138,27 @@ mod tests {
     }
 
     #[test]
-    fn usual_duration_follows_recent_calls() {
-        let mut results = FailureHistory::default();
-        assert_eq!(results.usual_duration(), None);
-        results.record_successes(1, 10 * MS);
-        assert_eq!(results.usual_duration(), Some(10 * MS));
-        results.record_successes(100, 100 * MS);
-        assert!((99 * MS..=100 * MS).contains(&results.usual_duration().unwrap()));
+    fn usual_duration_adapts_to_recent_calls() {
+        let mut history = FailureHistory::default();
+        assert_eq!(history.usual_duration(), None);
+        history.record_successes(1, 10 * MS);
+        assert_eq!(history.usual_duration(), Some(10 * MS));
+        history.record_successes(100, 100 * MS);
+        assert!((99 * MS..=100 * MS).contains(&history.usual_duration().unwrap()));
     }
 
     #[test]
-    fn outage_needs_twenty_times_the_usual_run() {
+    fn outage_needs_twenty_times_the_usual_streak() {
         for (usual, needed) in [(0, 1), (1, 21), (19, 391), (99, 500)] {
-            let mut results = FailureHistory::default();
+            let mut history = FailureHistory::default();
             for _ in 0..200 {
-                (0..usual).for_each(|_| results.record_failure());
-                results.record_successes(1, MS);
+                (0..usual).for_each(|_| history.record_failure());
+                history.record_successes(1, MS);
             }
-            while !results.is_down() {
-                results.record_failure();
+            while !history.is_down() {
+                history.record_failure();
             }
-            assert_eq!(results.streak(), needed);
+            assert_eq!(history.streak(), needed);
         }
     }
 }

@@ -199,13 +199,13 @@ async fn look_up(resolver: Resolver, name: String) -> Result<Vec<SocketAddr>, Bo
 /// Stores the error of a lookup for the status page, and logs it once.
 fn report(shared: &Shared, lookup_error: Option<String>) {
     let before = std::mem::replace(&mut shared.state.lock().lookup_error, lookup_error.clone());
-    let scope = shared.calls.labels();
+    let labels = shared.calls.labels();
     match (lookup_error, before) {
         (Some(now), before) if before.as_ref() != Some(&now) => {
-            warning(scope, "a DNS lookup failed", format_args!("{now}"));
+            warning(labels, "a DNS lookup failed", format_args!("{now}"));
         }
         (None, Some(before)) => event(
-            scope,
+            labels,
             "the DNS lookup works again",
             format_args!("the last error was: {before}"),
         ),

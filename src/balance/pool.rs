@@ -121,8 +121,8 @@ impl<E> Pool<E> {
         let _old = self.services.get();
         self.services.set(services);
         state.policy.replace(listings, now);
-        let scope = self.shared.calls.labels();
-        state.stats.replace(&state.policy.members, scope);
+        let labels = self.shared.calls.labels();
+        state.stats.replace(&state.policy.members, labels);
         self.shared.release(guard);
         self.shared.first_list.close();
         Ok(())

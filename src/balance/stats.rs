@@ -17,7 +17,7 @@ const MAX_LABELS: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct StatsList {
     pub(super) each: Vec<EndpointStats>,
-    labels: HashSet<Arc<str>>,
+    endpoint_labels: HashSet<Arc<str>>,
 }
 
 #[derive(Debug)]
@@ -53,20 +53,20 @@ pub(super) enum Change {
 }
 
 impl Change {
-    pub(super) fn log(&self, scope: &Labels) {
+    pub(super) fn log(&self, labels: &Labels) {
         match self {
-            Self::Ejected(detail) => event(scope, "endpoint ejected", format_args!("{detail}")),
-            Self::Returned(detail) => event(scope, "endpoint returned", format_args!("{detail}")),
+            Self::Ejected(detail) => event(labels, "endpoint ejected", format_args!("{detail}")),
+            Self::Returned(detail) => event(labels, "endpoint returned", format_args!("{detail}")),
             Self::Untested(detail) => {
                 event(
-                    scope,
+                    labels,
                     "endpoint gets calls untested",
                     format_args!("{detail}"),
                 );
             }
             Self::WrongCheck(detail) => {
                 warning(
-                    scope,
+                    labels,
                     "check fails, but calls work",
                     format_args!("{detail}"),
                 );
@@ -77,15 +77,15 @@ impl Change {
 
 impl StatsList {
     /// Updates the entries for a new list. Known endpoints keep their counters.
-    pub(super) fn replace(&mut self, members: &[Member], scope: &Labels) {
+    pub(super) fn replace(&mut self, members: &[Member], labels: &Labels) {
         let mut known: HashMap<_, _> = self.each.drain(..).map(|it| (it.id, it)).collect();
         for member in members {
             let name = &member.listing.name;
-            if self.labels.len() < MAX_LABELS {
-                self.labels.insert(Arc::clone(name));
+            if self.endpoint_labels.len() < MAX_LABELS {
+                self.endpoint_labels.insert(Arc::clone(name));
             }
-            let label = self.labels.get(name).map_or("other", |name| name);
-            let new = || EndpointStats::new(member.id, label, scope);
+            let label = self.endpoint_labels.get(name).map_or("other", |name| name);
+            let new = || EndpointStats::new(member.id, label, labels);
             self.each.push(known.remove(&member.id).unwrap_or_else(new));
         }
     }
@@ -151,10 +151,10 @@ impl EndpointStats {
         (self.has_wrong_check && !was_wrong).then(|| Change::WrongCheck(detail()))
     }
 
-    fn new(id: u32, label: &str, scope: &Labels) -> Self {
+    fn new(id: u32, label: &str, labels: &Labels) -> Self {
         let endpoint = ("endpoint", label);
         let calls = |outcome| {
-            scope.counter_by(
+            labels.counter_by(
                 "mainstay_endpoint_calls_total",
                 "Attempts that a balancer sent to an endpoint, by outcome.",
                 &[endpoint, ("outcome", outcome)],
@@ -169,12 +169,12 @@ impl EndpointStats {
             ok: calls("ok"),
             error: calls("error"),
             cancelled: calls("cancelled"),
-            ejections: scope.counter_by(
+            ejections: labels.counter_by(
                 "mainstay_endpoint_ejections_total",
                 "Times that a serving endpoint was ejected.",
                 &[endpoint],
             ),
-            ejected: scope.gauge_by(
+            ejected: labels.gauge_by(
                 "mainstay_endpoint_ejected",
                 "1 while an endpoint is ejected.",
                 &[endpoint],

@@ -162,11 +162,11 @@ impl CacheConfig {
 
     /// Warns if `body_max` is above `capacity`. That is not an error, because a body that is too
     /// long to store is still shared with the waiting calls.
-    pub(super) fn warn_if_body_max_too_large(&self, scope: &Labels) {
+    pub(super) fn warn_if_body_max_too_large(&self, labels: &Labels) {
         let limit = self.capacity.max(Self::default().body_max);
         if self.body_max > limit && self.entries > 0 {
             warning(
-                scope,
+                labels,
                 "`body_max` is above `capacity`, so the longest bodies are not stored",
                 format_args!("raise `capacity`, which is {} bytes", self.capacity),
             );

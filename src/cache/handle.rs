@@ -57,10 +57,10 @@ impl Shared {
         contents: Arc<dyn Contents>,
         check: Validate<CacheConfig>,
     ) -> Self {
-        let scope = Labels::new("cache", name);
-        config.warn_if_body_max_too_large(&scope);
+        let labels = Labels::new("cache", name);
+        config.warn_if_body_max_too_large(&labels);
         let results = STATUSES.map(|(_, label)| {
-            let counter = scope.counter_by(
+            let counter = labels.counter_by(
                 "mainstay_cache_results_total",
                 "Calls that a cache has ended, by the source of the result.",
                 &[("result", label)],
@@ -68,7 +68,7 @@ impl Shared {
             (counter, Number::default())
         });
         let fetches = |outcome| {
-            scope.counter_by(
+            labels.counter_by(
                 "mainstay_cache_fetches_total",
                 "Fetches of a cache that have ended, including refreshes, by outcome.",
                 &[("outcome", outcome)],
@@ -85,7 +85,7 @@ impl Shared {
             warned: Once::new(),
             misses: Lock::new(Some(Misses::default())),
             inner_layers: OnceLock::new(),
-            calls: Calls::new(scope, &[Kind::SharedCallFailed, Kind::DeadlineExceeded]),
+            calls: Calls::new(labels, &[Kind::SharedCallFailed, Kind::DeadlineExceeded]),
         }
     }
 
@@ -151,7 +151,7 @@ impl Metered for Shared {
 impl fmt::Debug for Shared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shared")
-            .field("scope", self.calls.labels())
+            .field("labels", self.calls.labels())
             .field("settings", &self.settings)
             .finish_non_exhaustive()
     }

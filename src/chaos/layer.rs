@@ -125,10 +125,10 @@ impl<M> ChaosLayer<M> {
         has_response: bool,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
-        let scope = Labels::new("chaos", name);
+        let labels = Labels::new("chaos", name);
         let counter = |fault: Fault| {
-            let (text, labels) = ("Injected faults, by kind.", [("fault", fault.label())]);
-            let counter = scope.counter_by("mainstay_chaos_faults_total", text, &labels);
+            let (text, extra_labels) = ("Injected faults, by kind.", [("fault", fault.label())]);
+            let counter = labels.counter_by("mainstay_chaos_faults_total", text, &extra_labels);
             (fault, counter)
         };
         let shared = ShardedArc::new(Shared {
@@ -138,7 +138,7 @@ impl<M> ChaosLayer<M> {
             has_response,
             tables: FileOverrides::new(|it| if it.enabled { Ratio::ONE } else { Ratio::ZERO }),
             faults: Fault::ALL.map(counter),
-            calls: Calls::new(scope, &[Kind::Injected]),
+            calls: Calls::new(labels, &[Kind::Injected]),
         });
         let handle = ChaosHandle { shared };
         handle.check(&config)?;

@@ -17,7 +17,7 @@ pub struct BodyReport {
     attempt: (u32, u32),
     /// The balancer counts the strong references as the open streams of the endpoint.
     streams: Weak<()>,
-    held: Option<Arc<()>>,
+    open_stream: Option<Arc<()>>,
 }
 
 impl BodyReport {
@@ -30,14 +30,14 @@ impl BodyReport {
             listener: AssertUnwindSafe(listener),
             attempt,
             streams,
-            held: None,
+            open_stream: None,
         }
     }
 
     /// Counts the body as load until this is dropped. A report that stays in a response is no load,
     /// because a head may be kept for ever.
-    pub(crate) fn followed(mut self) -> Self {
-        self.held = self.streams.upgrade();
+    pub(crate) fn count_as_load(mut self) -> Self {
+        self.open_stream = self.streams.upgrade();
         self
     }
 

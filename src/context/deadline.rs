@@ -106,7 +106,7 @@ impl Deadline {
     }
 
     /// Returns a deadline that limits only the head of a response, also in further calls.
-    pub(crate) fn head_only(self) -> Self {
+    pub(crate) fn headers_only(self) -> Self {
         let body_millis = u32::MAX;
         Self {
             due: self.due.map(|due| Due { body_millis, ..due }),
@@ -169,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deadline_passes_at_its_instant_and_never_does_not() {
+    fn deadline_passes_at_its_instant_unless_it_is_never() {
         let now = time::now();
         assert!(Deadline::at(now).has_passed(now));
         assert_eq!(Deadline::at(now).remaining(now), Duration::ZERO);
@@ -181,26 +181,26 @@ mod tests {
     }
 
     #[test]
-    fn body_ends_at_the_first_deadline_that_covers_it() {
+    fn body_deadline_is_the_earliest_that_limits_the_body() {
         let now = time::now();
         let at = |micros| Deadline::at(now + Duration::from_micros(micros));
-        let head = at(1_000).head_only();
+        let headers = at(1_000).headers_only();
         for (other, body) in [
             (at(500), at(500)),
             (at(1_000), at(1_000)),
             (at(1_001), at(2_000)),
             (at(90_000_000), at(90_000_000)),
             (at(50 * 86_400_000_000), Deadline::NEVER),
-            (at(500).head_only(), Deadline::NEVER),
-            (at(500).head_only().sooner(at(7_500)), at(7_500)),
-            (at(3_000).head_only().sooner(at(9_000)), at(9_000)),
+            (at(500).headers_only(), Deadline::NEVER),
+            (at(500).headers_only().sooner(at(7_500)), at(7_500)),
+            (at(3_000).headers_only().sooner(at(9_000)), at(9_000)),
             (Deadline::NEVER, Deadline::NEVER),
         ] {
-            for both in [head.sooner(other), other.sooner(head)] {
+            for both in [headers.sooner(other), other.sooner(headers)] {
                 assert_eq!(both.of_body(), body, "{other:?}");
                 assert_eq!(
                     both.instant(),
-                    time::sooner(head.instant(), other.instant())
+                    time::sooner(headers.instant(), other.instant())
                 );
             }
         }

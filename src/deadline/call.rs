@@ -109,7 +109,7 @@ pub struct DeadlineLayer {
 
 #[derive(Debug)]
 struct Shared {
-    scope: telemetry::Labels,
+    labels: telemetry::Labels,
     settings: Settings<DeadlineConfig>,
     /// Off without a limit, so that most clients never read `settings`.
     has_limit: Toggle,
@@ -140,7 +140,7 @@ impl DeadlineLayer {
     pub(crate) fn named(name: Name, config: DeadlineConfig) -> Result<Self, ConfigError> {
         config.validate()?;
         let shared = Arc::new(Shared {
-            scope: telemetry::Labels::new("deadline", name),
+            labels: telemetry::Labels::new("deadline", name),
             has_limit: Toggle::new(config.limit() != Duration::MAX),
             settings: Settings::new(config),
             changing: Lock::new(()),
@@ -187,7 +187,7 @@ impl LayerControl for DeadlineHandle {
     const VALIDATE: Validate<DeadlineConfig> = DeadlineConfig::validate;
 
     fn labels(&self) -> &telemetry::Labels {
-        &self.shared.scope
+        &self.shared.labels
     }
 
     fn calls(&self) -> Option<&telemetry::Calls> {

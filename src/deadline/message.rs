@@ -81,13 +81,13 @@ impl Metered for Counters {
 
 impl Counters {
     /// `kinds` are the rejections that the layer can return.
-    pub(super) fn new(scope: Labels, kinds: &[Kind]) -> Arc<Self> {
+    pub(super) fn new(labels: Labels, kinds: &[Kind]) -> Arc<Self> {
         Arc::new(Self {
-            malformed: scope.counter(
+            malformed: labels.counter(
                 "mainstay_deadline_malformed_total",
                 "Deadline fields that could not be read.",
             ),
-            calls: Calls::new(scope, kinds),
+            calls: Calls::new(labels, kinds),
         })
     }
 

@@ -53,16 +53,16 @@ impl Metered for Shared {
 
 impl Shared {
     fn new(name: Name) -> Self {
-        let scope = Labels::new("fallback", name);
+        let labels = Labels::new("fallback", name);
         let responded = |cause| {
             let text = "Calls that got the response of a fallback, by cause.";
-            let counter = scope.counter_by("mainstay_fallbacks_total", text, &[("cause", cause)]);
+            let counter = labels.counter_by("mainstay_fallbacks_total", text, &[("cause", cause)]);
             (cause, counter)
         };
         let missed = |why| {
             let text = "Failed calls that a fallback left to their callers, by reason.";
-            let labels = [("why", why)];
-            let counter = scope.counter_by("mainstay_fallbacks_missed_total", text, &labels);
+            let extra_labels = [("why", why)];
+            let counter = labels.counter_by("mainstay_fallbacks_missed_total", text, &extra_labels);
             (why, counter)
         };
         Self {
@@ -70,7 +70,7 @@ impl Shared {
             responded: ["response", "error", "rejection", "switched_off"].map(responded),
             missed: ["may_have_run", "no_answer"].map(missed),
             totals: Lock::default(),
-            calls: Calls::new(scope, &[Kind::DeadlineExceeded]),
+            calls: Calls::new(labels, &[Kind::DeadlineExceeded]),
         }
     }
 

@@ -55,7 +55,7 @@ impl<B: Body> Cover<http::Response<B>> for CoverStream {
     }
 
     fn judge(&self, response: &http::Response<B>) -> Outcome {
-        let outcome = ByCode::default().of_head(response);
+        let outcome = ByCode::default().classify_headers(response);
         outcome.unwrap_or(Outcome::Success)
     }
 }

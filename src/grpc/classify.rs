@@ -176,7 +176,7 @@ impl ByCode {
 
     /// Returns the outcome that the response headers contain, or `None` if the call is still in
     /// progress.
-    pub(super) fn of_head<B>(self, response: &http::Response<B>) -> Option<Outcome> {
+    pub(super) fn classify_headers<B>(self, response: &http::Response<B>) -> Option<Outcome> {
         let headers = response.headers();
         if let Some(code) = Code::of_metadata(headers) {
             return Some(self.of_code(code, headers));
@@ -210,7 +210,7 @@ impl ByCode {
 
 /// Returns the code that a client reads from the response headers, or `None` if the call is still
 /// in progress.
-fn code_of_head<B>(response: &http::Response<B>) -> Option<Code> {
+fn code_in_headers<B>(response: &http::Response<B>) -> Option<Code> {
     let status = response.status();
     let of_proxy = || (status != StatusCode::OK).then(|| Code::of_http(status));
     Code::of_metadata(response.headers()).or_else(of_proxy)
@@ -236,7 +236,7 @@ const fn bit(code: Code) -> u32 {
 impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByCode {
     fn classify(&self, result: Result<&http::Response<B>, &E>) -> Outcome {
         match result {
-            Ok(response) => self.of_head(response).unwrap_or(Outcome::Success),
+            Ok(response) => self.classify_headers(response).unwrap_or(Outcome::Success),
             Err(error) => transport::stack::of_error(error),
         }
     }
@@ -248,15 +248,17 @@ impl<B, E: StackError + 'static> Classify<http::Response<B>, E> for ByCode {
     fn failure_if_listed(&self, response: &http::Response<B>, codes: &[u16]) -> Option<Failure> {
         let listed = codes.iter().map(|number| Code::of_number((*number).into()));
         let by_list = self.transient(listed).answers([]);
-        let code = code_of_head(response)?;
+        let code = code_in_headers(response)?;
         if by_list.transient & bit(code) == 0 {
             return None;
         }
-        let Outcome::Failure(failure) = by_list.of_head(response)? else {
+        let Outcome::Failure(failure) = by_list.classify_headers(response)? else {
             return None;
         };
-        let is_counted =
-            matches!(self.of_head(response), Some(Outcome::Failure(usual)) if usual.is_counted());
+        let is_counted = matches!(
+            self.classify_headers(response),
+            Some(Outcome::Failure(usual)) if usual.is_counted()
+        );
         Some(failure.with_counted(is_counted))
     }
 

@@ -125,7 +125,10 @@ fn headers_without_status_are_a_success() {
     assert_eq!(classify_headers(200, &[]), Outcome::Success);
     let pushback = ("grpc-retry-pushback-ms", "-1");
     assert_eq!(classify_headers(200, &[pushback]), Outcome::Success);
-    assert_eq!(ByCode::default().of_head(&http::Response::new(())), None);
+    assert_eq!(
+        ByCode::default().classify_headers(&http::Response::new(())),
+        None
+    );
 }
 
 #[test]

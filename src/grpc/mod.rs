@@ -213,6 +213,8 @@
 //! Without the feature, [`RespondLayer`] can be outermost in a client's stack. An error of the
 //! channel is then `UNKNOWN` without a message.
 
+#[cfg(feature = "breaker")]
+mod at_trailers;
 #[cfg(feature = "deadline")]
 mod body_deadline;
 #[cfg(all(feature = "tonic", feature = "deadline"))]
@@ -230,9 +232,9 @@ mod replay;
 mod respond;
 #[cfg(feature = "tonic")]
 mod server;
-#[cfg(feature = "breaker")]
-mod settle;
 
+#[cfg(feature = "breaker")]
+pub use at_trailers::{AtTrailers, SettledBody};
 #[cfg(feature = "deadline")]
 pub use body_deadline::{CoverStream, CoveredStream};
 #[cfg(all(feature = "tonic", feature = "stack"))]
@@ -252,5 +254,3 @@ pub(crate) use replay::KeyedWrite;
 pub use respond::RespondLayer;
 #[cfg(feature = "tonic")]
 pub use server::server;
-#[cfg(feature = "breaker")]
-pub use settle::{AtTrailers, SettledBody};

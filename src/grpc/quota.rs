@@ -14,7 +14,7 @@ impl<B> ReadQuota<http::Response<B>> for ByCode {
         if Code::of_metadata(response.headers()) != Some(Code::ResourceExhausted) {
             return QuotaReport::default();
         }
-        let failure = self.of_head(response).and_then(Outcome::failure);
+        let failure = self.classify_headers(response).and_then(Outcome::failure);
         QuotaReport::default().exceeded(match failure.map(Failure::requested_pushback) {
             Some(Pushback::After(wait)) => wait,
             _ => Duration::ZERO,

@@ -9,7 +9,7 @@ use http::{HeaderMap, Response};
 use tower::Layer;
 
 use crate::error::{ConfigError, Executed, Kind, Rejection};
-use crate::http::{Answer, Respond, RespondSettings, coordination_header, key_status};
+use crate::http::{ErrorCode, Respond, RespondSettings, coordination_header, key_status};
 
 use super::Code;
 use super::code::GRPC_STATUS;
@@ -116,7 +116,7 @@ impl<S> Layer<S> for RespondLayer {
 }
 
 #[diagnostic::do_not_recommend]
-impl<B: Default> Answer<B> for Code {
+impl<B: Default> ErrorCode<B> for Code {
     /// The response does not depend on the method, because every gRPC call is a POST.
     type Reads = ();
 

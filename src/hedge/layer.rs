@@ -66,9 +66,9 @@ impl HedgeLayer {
     pub fn new(name: impl Into<Name>, config: impl Into<HedgeConfig>) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        let scope = Labels::new("hedge", name.into());
+        let labels = Labels::new("hedge", name.into());
         let hedges = |outcome| {
-            scope.counter_by(
+            labels.counter_by(
                 "mainstay_hedges_total",
                 "Hedges that were due, by outcome.",
                 &[("outcome", outcome)],
@@ -80,7 +80,7 @@ impl HedgeLayer {
             won: hedges("won"),
             lost: hedges("lost"),
             denied: hedges("denied"),
-            calls: Calls::new(scope, &[]),
+            calls: Calls::new(labels, &[]),
         };
         Ok(Self {
             shared: Arc::new(shared),

@@ -134,7 +134,7 @@ impl<B: Body, J: ClassifyEnd> SettledBody<B, J> {
         let drop_is_success = J::UNREAD_IS_SUCCESS;
         let mut call = Call {
             unsettled,
-            report: report.map(BodyReport::followed),
+            report: report.map(BodyReport::count_as_load),
             drop_is_success,
         };
         if inner.is_end_stream() {

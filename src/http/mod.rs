@@ -355,7 +355,7 @@ pub use reqwest::{ReqwestFuture, ReqwestService};
 pub(crate) use respond::Registries;
 #[cfg(feature = "shutdown")]
 pub(crate) use respond::ShutdownNotice;
-pub(crate) use respond::{Answer, RespondSettings, coordination_header};
+pub(crate) use respond::{ErrorCode, RespondSettings, coordination_header};
 pub use respond::{Respond, RespondLayer, ResponseFuture, route};
 pub use retry_after::retry_after;
 pub use timed::{

@@ -74,32 +74,32 @@ pub(super) struct Metrics {
 }
 
 impl Metrics {
-    fn new(scope: &Labels) -> Self {
+    fn new(labels: &Labels) -> Self {
         let executions = |disposition| {
-            scope.counter_by(
+            labels.counter_by(
                 "mainstay_idempotency_executions_total",
                 "Finished executions, by what was stored.",
                 &[("disposition", disposition)],
             )
         };
         let bypassed = |reason| {
-            let labels = [("reason", reason), ("why", reason)];
-            scope.counter_by(
+            let extra_labels = [("reason", reason), ("why", reason)];
+            labels.counter_by(
                 "mainstay_idempotency_bypassed_total",
                 "Requests that ran without a claim on their key, by reason.",
-                &labels,
+                &extra_labels,
             )
         };
         Self {
-            executing: scope.gauge(
+            executing: labels.gauge(
                 "mainstay_idempotency_executing",
                 "Executions that run or whose result is not stored yet.",
             ),
-            waiting: scope.gauge(
+            waiting: labels.gauge(
                 "mainstay_idempotency_waiting",
                 "Duplicates that wait for the first request.",
             ),
-            replays: scope.counter(
+            replays: labels.counter(
                 "mainstay_idempotency_replays_total",
                 "Responses that were replayed from the store.",
             ),
@@ -107,19 +107,19 @@ impl Metrics {
             tombstones: executions("tombstone"),
             released: executions("release"),
             unknown: executions("unknown"),
-            takeovers: scope.counter(
+            takeovers: labels.counter(
                 "mainstay_idempotency_takeovers_total",
                 "Executions that took over a lapsed claim.",
             ),
-            superseded: scope.counter(
+            superseded: labels.counter(
                 "mainstay_idempotency_superseded_total",
                 "Executions that another one took over while they ran.",
             ),
-            finish_failed: scope.counter(
+            finish_failed: labels.counter(
                 "mainstay_idempotency_finish_failed_total",
                 "Results that the store did not accept at the first attempt.",
             ),
-            lease_lost: scope.counter(
+            lease_lost: labels.counter(
                 "mainstay_idempotency_lease_lost_total",
                 "Executions that outlived their claim.",
             ),
@@ -162,7 +162,7 @@ const KINDS: [Kind; 16] = [
 impl<T> Shared<T> {
     pub(super) fn new(name: Name, config: IdempotencyConfig, store: T) -> Self {
         let namespace = Namespace::new(&name);
-        let scope = Labels::new("idempotency", name);
+        let labels = Labels::new("idempotency", name);
         Self {
             store,
             namespace,
@@ -174,8 +174,8 @@ impl<T> Shared<T> {
             kept_key_warning: Once::new(),
             last_failure: Lock::new(None),
             waiters: Waiters::default(),
-            metrics: Metrics::new(&scope),
-            calls: Calls::new(scope, &KINDS),
+            metrics: Metrics::new(&labels),
+            calls: Calls::new(labels, &KINDS),
         }
     }
 
@@ -185,14 +185,14 @@ impl<T> Shared<T> {
 
     /// Records whether a store operation succeeded, and logs the start and the end of an outage.
     pub(super) fn record_store_response<R>(&self, response: &Result<R, Cause>) {
-        let scope = self.calls.labels();
+        let labels = self.calls.labels();
         match response {
-            Ok(_) => self.outages.succeeded(scope),
+            Ok(_) => self.outages.succeeded(labels),
             Err(cause) => {
                 let now = time::now();
                 *self.last_failure.lock() = Some(now);
                 let causes = Causes(&**cause);
-                self.outages.failed(scope, "the store failed", &causes);
+                self.outages.failed(labels, "the store failed", &causes);
             }
         }
     }
@@ -238,7 +238,7 @@ impl<T> Metered for Shared<T> {
 impl<T> fmt::Debug for Shared<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Shared")
-            .field("scope", self.calls.labels())
+            .field("labels", self.calls.labels())
             .field("config", &self.config())
             .finish_non_exhaustive()
     }

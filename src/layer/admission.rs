@@ -75,15 +75,15 @@ pub(crate) struct WaitingCall<S, Req, C> {
     started: Instant,
     deadline: Deadline,
     caller: Option<Caller>,
-    awaits: WaitingFor<C>,
+    waiting_for: WaitingFor<C>,
 }
 
-type Turn<C> = Pin<Box<dyn Future<Output = Result<C, Rejection>> + Send>>;
+type PermitFuture<C> = Pin<Box<dyn Future<Output = Result<C, Rejection>> + Send>>;
 
 /// The next thing that a waiting call needs.
 enum WaitingFor<C> {
     /// The lock keeps the response future `Sync`.
-    Permit(Lock<Turn<C>>),
+    Permit(Lock<PermitFuture<C>>),
     /// The timer exists only if the inner service is pending and the call has a deadline.
     Service(C, Option<Pin<Box<Timer>>>),
 }
@@ -91,46 +91,46 @@ enum WaitingFor<C> {
 impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> Admission<S, Req, C> {
     /// Calls `inner` if it is ready now. Otherwise the call waits for it until the deadline.
     #[inline]
-    pub(crate) fn now(inner: &mut S, request: Req, deadline: Deadline, mut claim: C) -> Self
+    pub(crate) fn now(inner: &mut S, request: Req, deadline: Deadline, mut guard: C) -> Self
     where
         S: Clone,
     {
         // For inner layers that read the task's context.
         let _deadline = enter_deadline(deadline);
         // A service that panics may already have sent the request.
-        claim.set_sent(true);
+        guard.set_sent(true);
         match ready_now(inner) {
-            Ok(()) => Self::Running(inner.call(request), Some(claim)),
+            Ok(()) => Self::Running(inner.call(request), Some(guard)),
             Err(NotReady::Failed(error)) => {
-                claim.set_sent(false);
-                claim.call_guard().end(End::Error);
+                guard.set_sent(false);
+                guard.call_guard().end(End::Error);
                 Self::Ended(Some(error))
             }
             Err(NotReady::Pending(inner)) => {
-                claim.set_sent(false);
-                let has_deadline = claim.has_deadline();
+                guard.set_sent(false);
+                let has_deadline = guard.has_deadline();
                 let deadline = if has_deadline {
                     deadline
                 } else {
                     Deadline::NEVER
                 };
-                let awaits = WaitingFor::Service(claim, None);
-                Self::waiting(inner, request, time::now(), deadline, awaits)
+                let waiting_for = WaitingFor::Service(guard, None);
+                Self::waiting(inner, request, time::now(), deadline, waiting_for)
             }
         }
     }
 
-    /// Waits for `turn`, and then for `inner`. `turn` must end by the deadline.
+    /// Waits for `permit`, and then for `inner`. `permit` must end by the deadline.
     #[inline]
     pub(crate) fn later(
         inner: S,
         request: Req,
         started: Instant,
         deadline: Deadline,
-        turn: impl Future<Output = Result<C, Rejection>> + Send + 'static,
+        permit: impl Future<Output = Result<C, Rejection>> + Send + 'static,
     ) -> Self {
-        let awaits = WaitingFor::Permit(Lock::new(Box::pin(turn)));
-        Self::waiting(inner, request, started, deadline, awaits)
+        let waiting_for = WaitingFor::Permit(Lock::new(Box::pin(permit)));
+        Self::waiting(inner, request, started, deadline, waiting_for)
     }
 
     #[inline]
@@ -144,16 +144,16 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> Admission<S, Re
         request: Req,
         started: Instant,
         deadline: Deadline,
-        awaits: WaitingFor<C>,
+        waiting_for: WaitingFor<C>,
     ) -> Self {
-        let call = WaitingCall::boxed(inner, request, started, deadline, awaits);
+        let call = WaitingCall::boxed(inner, request, started, deadline, waiting_for);
         Self::Waiting(Some(call))
     }
 
     /// Drives the call. `finish` gets the result of the inner service and the claim, after the call
     /// is counted. Everything else is released before the caller sees the result.
     ///
-    /// `judge` finds the responses that a status page counts as failures.
+    /// `classify` finds the responses that a status page counts as failures.
     #[expect(
         clippy::expect_used,
         reason = "a future is not polled after it was ready"
@@ -162,7 +162,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> Admission<S, Re
     pub(crate) fn poll<T>(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        judge: impl FnOnce(&S::Response) -> Outcome,
+        classify: impl FnOnce(&S::Response) -> Outcome,
         finish: impl FnOnce(Result<S::Response, S::Error>, C) -> Result<T, S::Error>,
     ) -> Poll<Result<T, S::Error>> {
         const AFTER_READY: &str = "polled after ready";
@@ -180,14 +180,14 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> Admission<S, Re
                     let result = match inner.poll(cx) {
                         Poll::Ready(result) => result,
                         Poll::Pending => match slot.as_mut().and_then(C::deadline_timer) {
-                            Some(cutoff) => Err(ready!(cutoff.poll(cx))),
+                            Some(timer) => Err(ready!(timer.poll(cx))),
                             None => return Poll::Pending,
                         },
                     };
-                    let mut claim = slot.take().expect(AFTER_READY);
-                    claim.call_guard().record_classified(&result, judge);
+                    let mut guard = slot.take().expect(AFTER_READY);
+                    guard.call_guard().record_classified(&result, classify);
                     self.set(Self::Ended(None));
-                    return Poll::Ready(finish(result, claim));
+                    return Poll::Ready(finish(result, guard));
                 }
                 Projection::Ended(error) => break error.take().expect(AFTER_READY),
             }
@@ -207,7 +207,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> WaitingCall<S, 
         request: Req,
         started: Instant,
         deadline: Deadline,
-        awaits: WaitingFor<C>,
+        waiting_for: WaitingFor<C>,
     ) -> Box<Self> {
         Box::new(Self {
             inner,
@@ -215,25 +215,25 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> WaitingCall<S, 
             started,
             deadline,
             caller: Caller::current(),
-            awaits,
+            waiting_for,
         })
     }
 
     /// Returns `Ready(Ok)` once the call has its claim and the inner service is ready.
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        let (tally, timer) = loop {
-            match &mut self.awaits {
-                WaitingFor::Permit(turn) => {
-                    let claim = ready!(turn.lock().as_mut().poll(cx))?;
-                    self.awaits = WaitingFor::Service(claim, None);
+        let (call_guard, timer) = loop {
+            match &mut self.waiting_for {
+                WaitingFor::Permit(permit) => {
+                    let guard = ready!(permit.lock().as_mut().poll(cx))?;
+                    self.waiting_for = WaitingFor::Service(guard, None);
                 }
-                WaitingFor::Service(claim, timer) => break (claim.call_guard(), timer),
+                WaitingFor::Service(guard, timer) => break (guard.call_guard(), timer),
             }
         };
         match (self.inner.poll_ready(cx), self.deadline.instant()) {
             (Poll::Ready(Ok(())), _) if self.deadline.has_passed(time::now()) => {}
             (Poll::Ready(ready), _) => {
-                return Poll::Ready(ready.inspect_err(|_| tally.end(End::Error)));
+                return Poll::Ready(ready.inspect_err(|_| call_guard.end(End::Error)));
             }
             (Poll::Pending, None) => return Poll::Pending,
             (Poll::Pending, Some(at)) => {
@@ -243,13 +243,13 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> WaitingCall<S, 
         }
         let limit = self.deadline.remaining(self.started);
         let elapsed = time::now().saturating_duration_since(self.started);
-        let rejection = tally.reject(Kind::DeadlineExceeded, Executed::No);
+        let rejection = call_guard.reject(Kind::DeadlineExceeded, Executed::No);
         Poll::Ready(Err(rejection.with_limit(limit, elapsed).into()))
     }
 
     /// Calls the instance that was made ready.
     fn send(self) -> Admission<S, Req, C> {
-        let WaitingFor::Service(mut claim, _) = self.awaits else {
+        let WaitingFor::Service(mut guard, _) = self.waiting_for else {
             unreachable!("a call is ready only after its turn")
         };
         // Declared after the claim, so that a panic drops it first.
@@ -257,9 +257,9 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> WaitingCall<S, 
         // The future may be polled outside the scope in which it was created.
         let _deadline = enter_deadline(self.deadline);
         let _caller = self.caller.map(Entered::new);
-        claim.set_sent(true);
+        guard.set_sent(true);
         let future = inner.call(self.request);
-        Admission::Running(future, Some(claim))
+        Admission::Running(future, Some(guard))
     }
 }
 

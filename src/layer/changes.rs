@@ -17,10 +17,10 @@ struct Setting {
 }
 
 /// Logs the settings that differ between two configs of a layer.
-pub(crate) fn log_change<C: Debug>(scope: &Labels, old: &C, new: &C) {
+pub(crate) fn log_change<C: Debug>(labels: &Labels, old: &C, new: &C) {
     let changes = describe(old, new);
     event(
-        scope,
+        labels,
         "the layer was reconfigured",
         format_args!("{changes}"),
     );

@@ -23,7 +23,7 @@ pub(crate) struct DryRun {
 
 #[derive(Debug)]
 struct Record {
-    scope: Labels,
+    labels: Labels,
     counters: Vec<(Kind, Counter)>,
     began: Instant,
     window: Lock<Window>,
@@ -47,9 +47,9 @@ impl DryRun {
 
     /// Registers a counter for each kind of rejection. Call it before the trial is turned on, and
     /// without a lock, because the recorder is user code.
-    pub(crate) fn prepare(&self, scope: &Labels, kinds: &[Kind]) {
+    pub(crate) fn prepare(&self, labels: &Labels, kinds: &[Kind]) {
         let counter = |kind: &Kind| {
-            let counter = scope.counter_by(
+            let counter = labels.counter_by(
                 "mainstay_trial_rejections_total",
                 "Calls that a layer in trial let pass and would have rejected, by kind.",
                 &[("kind", kind.label())],
@@ -58,7 +58,7 @@ impl DryRun {
         };
         self.record.get_or_init(|| {
             Box::new(Record {
-                scope: scope.clone(),
+                labels: labels.clone(),
                 counters: kinds.iter().map(counter).collect(),
                 began: time::now(),
                 window: Lock::default(),
@@ -97,7 +97,7 @@ impl DryRun {
         if let Some((_, counter)) = record.counters.iter().find(|(each, _)| *each == kind) {
             counter.increment(1);
         }
-        would_have_rejected(&record.scope, kind, key);
+        would_have_rejected(&record.labels, kind, key);
     }
 
     /// Returns the counts of the last minute, or `None` if the layer is not in trial.

@@ -15,19 +15,19 @@ use super::{LayerControl, Phase, log_change};
 #[derive(Debug)]
 pub(crate) struct FileOverrides<C> {
     /// If tables differ, the one with the lowest reach applies.
-    reach: fn(&C) -> Ratio,
+    share_of: fn(&C) -> Ratio,
     /// The settings before the first table, and the tables by the names of their stacks.
     state: Lock<(Option<C>, BTreeMap<String, C>)>,
 }
 
 impl<C: Clone> FileOverrides<C> {
-    pub(crate) fn new(reach: fn(&C) -> Ratio) -> Self {
+    pub(crate) fn new(share_of: fn(&C) -> Ratio) -> Self {
         let state = Lock::default();
-        Self { reach, state }
+        Self { share_of, state }
     }
 
     /// Returns the settings of the code, while a table overrides them.
-    pub(crate) fn code(&self) -> Option<C> {
+    pub(crate) fn code_settings(&self) -> Option<C> {
         self.state.lock().0.clone()
     }
 }
@@ -41,28 +41,34 @@ pub(crate) fn apply_override<H: LayerControl>(
     since: Instant,
     phase: Phase,
 ) -> bool {
-    let Some(tables) = handle.file_overrides() else {
+    let Some(overrides) = handle.file_overrides() else {
         return false;
     };
-    let (code, by_name) = &mut *tables.state.lock();
+    let (from_code, by_name) = &mut *overrides.state.lock();
     if by_name.get(name) == table.as_ref() {
         return false;
     }
-    code.get_or_insert_with(|| handle.current());
+    from_code.get_or_insert_with(|| handle.current());
     match table {
         Some(table) => by_name.insert(name.to_owned(), table),
         None => by_name.remove(name),
     };
-    let lowest = by_name.values().min_by_key(|table| (tables.reach)(table));
+    let lowest = by_name
+        .values()
+        .min_by_key(|table| (overrides.share_of)(table));
     if by_name.values().any(|table| Some(table) != lowest) {
-        let what = "the tables of several stacks differ, so the lowest share applies";
+        let message = "the tables of several stacks differ, so the lowest share applies";
         let shares: Vec<_> = by_name
             .iter()
-            .map(|(name, table)| format!("{name} has {}", (tables.reach)(table)))
+            .map(|(name, table)| format!("{name} has {}", (overrides.share_of)(table)))
             .collect();
-        warning(handle.labels(), what, format_args!("{}", shares.join(", ")));
+        warning(
+            handle.labels(),
+            message,
+            format_args!("{}", shares.join(", ")),
+        );
     }
-    let new = lowest.cloned().or_else(|| code.take());
+    let new = lowest.cloned().or_else(|| from_code.take());
     if let Some(new) = new.filter(|new| *new != handle.current() && handle.check(new).is_ok()) {
         if phase == Phase::Running {
             log_change(handle.labels(), &handle.current(), &new);

@@ -39,8 +39,8 @@ pub(crate) struct StackDeadline(OnceLock<(AssertUnwindSafe<Arc<dyn TotalTime>>, 
 
 impl StackDeadline {
     /// Links the layer, unless a clone of the builder has linked it before.
-    pub(crate) fn link(&self, total: Arc<dyn TotalTime>, duties: DeadlineRoles) {
-        self.0.get_or_init(|| (AssertUnwindSafe(total), duties));
+    pub(crate) fn link(&self, total: Arc<dyn TotalTime>, roles: DeadlineRoles) {
+        self.0.get_or_init(|| (AssertUnwindSafe(total), roles));
     }
 
     #[inline]
@@ -59,7 +59,7 @@ impl StackDeadline {
         match self
             .0
             .get()
-            .filter(|(_, duties)| duties.starts)
+            .filter(|(_, roles)| roles.starts)
             .map(|(time, _)| time.total())
         {
             None | Some(Duration::MAX) => Deadline::NEVER,
@@ -80,7 +80,7 @@ impl StackDeadline {
         deadline: impl FnOnce() -> Option<Deadline>,
         calls: &Calls,
     ) -> DeadlineTimer {
-        let ends = self.0.get().is_some_and(|(_, duties)| duties.ends);
+        let ends = self.0.get().is_some_and(|(_, roles)| roles.ends);
         let at = ends.then(deadline).flatten().and_then(Deadline::instant);
         DeadlineTimer(AssertUnwindSafe(at.map(|at| ArmedTimer::new(at, calls))))
     }
@@ -107,7 +107,7 @@ impl DeadlineTimer {
     #[inline]
     pub(crate) fn poll<E: From<Rejection>>(&mut self, cx: &mut Context<'_>) -> Poll<E> {
         match &mut *self.0 {
-            Some(alarm) => alarm.as_mut().poll(cx).map(E::from),
+            Some(timer) => timer.as_mut().poll(cx).map(E::from),
             None => Poll::Pending,
         }
     }

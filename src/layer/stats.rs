@@ -49,7 +49,7 @@ impl LayerStats {
 }
 
 /// Defines [`Stat`], and the conversion from the type of each variant.
-macro_rules! figure {
+macro_rules! stat {
     ($($variant:ident($value:ty),)*) => {
         /// One value for programs.
         #[derive(Debug)]
@@ -67,7 +67,7 @@ macro_rules! figure {
     };
 }
 
-figure! {
+stat! {
     Flag(bool),
     Count(u32),
     Total(u64),

@@ -101,7 +101,7 @@ impl QuotaLayer {
     pub fn new(name: impl Into<Name>, config: impl Into<QuotaConfig>) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        let scope = Labels::new("quota", name.into());
+        let labels = Labels::new("quota", name.into());
         let shared = Shared {
             switch: Toggle::new(config.enabled),
             policy: Lock::new(Policy::new(config, time::now())),
@@ -109,12 +109,12 @@ impl QuotaLayer {
                 slot: Semaphore::new(1),
                 changed: Notify::new(),
             }),
-            waiting: scope.gauge("mainstay_quota_waiting", "Calls that wait for their quota."),
-            wait_time: scope.histogram(
+            waiting: labels.gauge("mainstay_quota_waiting", "Calls that wait for their quota."),
+            wait_time: labels.histogram(
                 "mainstay_quota_wait_seconds",
                 "The time that calls waited for their quota.",
             ),
-            calls: Calls::new(scope, &[Kind::QuotaExhausted, Kind::DeadlineExceeded]),
+            calls: Calls::new(labels, &[Kind::QuotaExhausted, Kind::DeadlineExceeded]),
         };
         Ok(Self {
             shared: ShardedArc::new(shared),

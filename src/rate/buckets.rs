@@ -41,21 +41,21 @@ pub(super) enum Owner {
 #[derive(Debug)]
 pub(super) struct WarningCounter {
     counter: Counter,
-    scope: Labels,
+    labels: Labels,
     warning: &'static str,
     /// The number of calls, and the time of the last one.
     seen: Lock<(u64, Option<Instant>)>,
 }
 
 impl Buckets {
-    pub(super) fn new(start: Instant, limits: &Arc<Limits>, scope: &Labels) -> Self {
+    pub(super) fn new(start: Instant, limits: &Arc<Limits>, labels: &Labels) -> Self {
         let warning_counter = |counter, warning| WarningCounter {
             counter,
-            scope: scope.clone(),
+            labels: labels.clone(),
             warning,
             seen: Lock::default(),
         };
-        let without_key = scope.counter(
+        let without_key = labels.counter(
             "mainstay_rate_without_key_total",
             "Calls without a key in a rate limit for each key.",
         );
@@ -70,7 +70,7 @@ impl Buckets {
                  behind a proxy, check that it sends the client's address",
             ),
             table_full: warning_counter(
-                scope.keys_without_room(),
+                labels.keys_without_room(),
                 "the rate limit has no room for a new key; if this traffic is normal, raise `keys`",
             ),
         }
@@ -124,11 +124,11 @@ impl Buckets {
         all.all(|bucket| bucket.usage(limits, self.nanos(now)) == Usage::NONE)
     }
 
-    pub(super) fn resize(&self, keys: u32, scope: &Labels) {
+    pub(super) fn resize(&self, keys: u32, labels: &Labels) {
         if keys == 0 {
             let what = "`keys` is 0, so all keys share one rate limit";
             warning(
-                scope,
+                labels,
                 what,
                 format_args!("set `keys` to the number of keys that need a limit of their own"),
             );
@@ -148,7 +148,7 @@ impl WarningCounter {
         };
         if !is_recent(last, now) {
             warning(
-                &self.scope,
+                &self.labels,
                 self.warning,
                 format_args!("calls of this kind so far: {calls}"),
             );

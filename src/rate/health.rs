@@ -40,7 +40,7 @@ pub(super) struct Remote {
 }
 
 impl Remote {
-    pub(super) fn new(sharing: Sharing, scope: &Labels) -> Self {
+    pub(super) fn new(sharing: Sharing, labels: &Labels) -> Self {
         Self {
             sharing,
             outages: OutageLog::new(),
@@ -48,7 +48,7 @@ impl Remote {
             grace: Lock::new(None),
             slow_until: Lock::new(None),
             late_requests: Arc::default(),
-            local_calls: scope.counter(
+            local_calls: labels.counter(
                 "mainstay_rate_local_total",
                 "Calls of a shared rate limit that were decided without its store.",
             ),
@@ -92,23 +92,23 @@ impl Remote {
 
     /// Records the response to a request. A quick response to a probe proves little, because the
     /// store may reject only writes.
-    pub(super) fn responded(&self, scope: &Labels, sent_at: Instant, is_probe: bool) {
+    pub(super) fn responded(&self, labels: &Labels, sent_at: Instant, is_probe: bool) {
         let now = time::now();
         let waited = now.saturating_duration_since(sent_at);
         if waited < self.sharing.timeout {
             if !is_probe {
-                self.outages.succeeded(scope);
+                self.outages.succeeded(labels);
             }
         } else if waited <= GRACE_PERIOD {
             *self.slow_until.lock() = time::after(now, GRACE_PERIOD);
-            self.outages.succeeded(scope);
+            self.outages.succeeded(labels);
         }
     }
 
     /// Records the failure of a request.
     pub(super) fn failed(
         &self,
-        scope: &Labels,
+        labels: &Labels,
         sent_at: Instant,
         message: &'static str,
         cause: &dyn Display,
@@ -123,6 +123,6 @@ impl Remote {
             *self.grace.lock() = time::after(sent_at, GRACE_PERIOD);
         }
         self.grace.lock().take_if(|ends| *ends <= now);
-        self.outages.failed(scope, message, cause);
+        self.outages.failed(labels, message, cause);
     }
 }

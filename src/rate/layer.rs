@@ -107,22 +107,22 @@ impl RateLayer {
         sharing: Option<Sharing>,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
-        let scope = Labels::new("rate", name);
+        let labels = Labels::new("rate", name);
         let limits = Arc::new(Limits::new(&config));
-        let buckets = Buckets::new(time::now(), &limits, &scope);
-        buckets.resize(config.keys, &scope);
+        let buckets = Buckets::new(time::now(), &limits, &labels);
+        buckets.resize(config.keys, &labels);
 
         let shared = Shared {
             buckets,
             slots_in_use: Lock::new(0),
             has_inner_limit: Toggle::new(false),
-            waiting: scope.gauge(
+            waiting: labels.gauge(
                 "mainstay_rate_waiting",
                 "Calls that wait for their rate limit.",
             ),
-            remote: sharing.map(|sharing| Arc::new(Remote::new(sharing, &scope))),
+            remote: sharing.map(|sharing| Arc::new(Remote::new(sharing, &labels))),
             dry_run: DryRun::new(),
-            calls: Calls::new(scope, &KINDS),
+            calls: Calls::new(labels, &KINDS),
             settings: Settings::new(Current { config, limits }),
         };
         shared.set_dry_run(shared.settings.get().config.is_dry_run());

@@ -192,11 +192,11 @@ impl SharedCall {
         request: &Request,
         StoreResponse { wait, meters }: StoreResponse,
     ) -> Option<Duration> {
-        let scope = self.shared.calls().labels();
+        let labels = self.shared.calls().labels();
         match wait {
             Ok(wait) => {
                 self.remote
-                    .responded(scope, request.sent_at, request.call.is_none());
+                    .responded(labels, request.sent_at, request.call.is_none());
                 if let Some(call) = request.call {
                     self.update(|ledger, share| *share = ledger.confirm(&meters, call));
                 }

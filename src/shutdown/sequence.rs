@@ -180,12 +180,12 @@ impl Shutdown {
     /// need a worker.
     pub async fn run(self) -> Result<(), ShutdownError> {
         let (config, mut idempotency, mut tasks) = (self.config, self.idempotency, self.tasks);
-        let scope = Labels::new("shutdown", "process".into());
+        let labels = Labels::new("shutdown", "process".into());
         let steps = async {
             first(self.begin, tasks.until_failure()).await;
             let limit = config.limit;
             event(
-                &scope,
+                &labels,
                 "the shutdown began",
                 format_args!("work that still runs after {limit:?} is cut"),
             );
@@ -228,14 +228,14 @@ impl Shutdown {
         };
         if error.is_empty() {
             event(
-                &scope,
+                &labels,
                 "the shutdown ended",
                 format_args!("all work has finished"),
             );
             return Ok(());
         }
         warning(
-            &scope,
+            &labels,
             "the shutdown ended with failed or unfinished work",
             format_args!("{error}"),
         );

@@ -110,9 +110,9 @@ impl Tasks {
             };
             self.has_lost_a_server |= task.role == Role::Server;
             if let Err(error) = ended.unwrap_or_else(|panic| Err(panic.into())) {
-                let scope = Labels::new("shutdown", task.name.clone());
+                let labels = Labels::new("shutdown", task.name.clone());
                 let cause = Cause::Error(&*error);
-                warning(&scope, "a task failed", format_args!("{cause}"));
+                warning(&labels, "a task failed", format_args!("{cause}"));
                 self.failed.push((task.name.clone(), error));
             }
             false

@@ -281,8 +281,8 @@ impl StackHandle {
                 continue;
             }
             if let Some(why) = defaults::ineffective_setting_warning(&new) {
-                let scope = Labels::new(part.kind(), self.name.clone());
-                warning(&scope, "a setting has no effect", format_args!("{why}"));
+                let labels = Labels::new(part.kind(), self.name.clone());
+                warning(&labels, "a setting has no effect", format_args!("{why}"));
             }
             if !new.is_same(&part.config()) {
                 let result = part.set(new, phase);

@@ -120,7 +120,7 @@ macro_rules! parts {
             /// that tracks its own overrides.
             pub(super) fn code_config(&self) -> Option<PartConfig> {
                 match self {
-                    $(Self::$kind(handle) => handle.file_overrides()?.code().map(PartConfig::$kind),)*
+                    $(Self::$kind(handle) => handle.file_overrides()?.code_settings().map(PartConfig::$kind),)*
                 }
             }
 

@@ -138,9 +138,9 @@ impl<K, L> PerKeyLayer<K, L> {
     ) -> Result<Self, ConfigError> {
         let name = name.into();
         let overflow = make(Name::from("other keys").in_family(name.label()))?;
-        let scope = Labels::new("per_key", name.clone());
+        let labels = Labels::new("per_key", name.clone());
         let family = Family {
-            overflow_calls: scope.keys_without_room(),
+            overflow_calls: labels.keys_without_room(),
             make: Box::new(make),
             stacks: Keyed::new(capacity, KeyStack::new(overflow)),
             changes: Lock::default(),

@@ -181,9 +181,9 @@ impl<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
         layer: New,
     ) -> ServerBuilder<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, New, Last, Body> {
         if !is_identity::<Around>() {
-            let scope = Labels::new("stack", self.name().clone());
+            let labels = Labels::new("stack", self.name().clone());
             warning(
-                &scope,
+                &labels,
                 "`around_handler` replaces its earlier layer",
                 format_args!("pass both layers as a tuple"),
             );

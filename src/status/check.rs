@@ -151,7 +151,7 @@ impl RunningCheck {
 
 /// Runs a check on a timer until the future is dropped.
 pub(super) async fn watch(check: Check, running: Arc<RunningCheck>) {
-    let scope = Labels::new("check", running.name.as_str().into());
+    let labels = Labels::new("check", running.name.as_str().into());
     let (rng, mut runs) = (Rng::thread(), JoinSet::new());
     loop {
         let result = run(&check, &mut runs).await;
@@ -159,12 +159,12 @@ pub(super) async fn watch(check: Check, running: Arc<RunningCheck>) {
         if running.results.lock().add(result, time::now()) {
             match error {
                 None => event(
-                    &scope,
+                    &labels,
                     "a health check passes",
                     format_args!("its last run succeeded"),
                 ),
                 Some(error) => event(
-                    &scope,
+                    &labels,
                     "a health check fails",
                     format_args!("{}", error.as_str()),
                 ),

@@ -141,9 +141,9 @@ impl Health {
     pub fn drain(&self) {
         let was_draining = std::mem::replace(&mut *self.shared.is_draining.lock(), true);
         if !was_draining {
-            let scope = Labels::new("health", "process".into());
+            let labels = Labels::new("health", "process".into());
             event(
-                &scope,
+                &labels,
                 "this instance is draining",
                 format_args!("it reports that it is not ready, so that it gets no new requests"),
             );

@@ -71,15 +71,15 @@ impl Switch {
     /// `name` decides which users are in a share. A different name selects different users.
     pub fn new(name: impl Into<Name>, config: impl Into<SwitchConfig>) -> Self {
         let name = name.into();
-        let (salt, scope) = (hash(name.as_bytes()), Labels::new("switch", name));
+        let (salt, labels) = (hash(name.as_bytes()), Labels::new("switch", name));
         let text = "The share of the users for whom a feature is off.";
         let shared = ShardedArc::new(Shared {
             settings: Settings::new(SwitchConfig::default()),
             salt,
             tables: FileOverrides::new(SwitchConfig::effective_share),
             user_headers: Lock::default(),
-            off_share: Lock::new(scope.gauge("mainstay_switch_off_share", text)),
-            calls: Calls::new(scope, &[Kind::SwitchedOff, Kind::DeadlineExceeded]),
+            off_share: Lock::new(labels.gauge("mainstay_switch_off_share", text)),
+            calls: Calls::new(labels, &[Kind::SwitchedOff, Kind::DeadlineExceeded]),
         });
         let switch = Self { shared };
         switch.apply(config.into());

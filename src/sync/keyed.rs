@@ -47,7 +47,7 @@ pub(crate) trait Evictable {
 
 /// The values that are checked for each key without room. More than one, so that room appears
 /// faster than new keys come.
-const CHECKS: usize = 4;
+const EVICTION_CHECKS: usize = 4;
 
 /// The length of the longest host name with a port.
 const LONGEST_KEY: usize = 259;
@@ -91,7 +91,7 @@ impl<V: Evictable> Keyed<V> {
             if let Some(value) = entries.find(key, now) {
                 return Some(value);
             }
-            if !entries.has_room(now, &mut idle) {
+            if !entries.has_capacity(now, &mut idle) {
                 return None;
             }
         }
@@ -102,7 +102,7 @@ impl<V: Evictable> Keyed<V> {
         if let Some(known) = entries.find(key, now) {
             return Some(known);
         }
-        if !entries.has_room(now, &mut idle) {
+        if !entries.has_capacity(now, &mut idle) {
             return None;
         }
         let key = Arc::<str>::from(key);
@@ -137,11 +137,11 @@ impl<V: Evictable> Entries<V> {
     }
 
     /// Moves a few idle values to `idle` if there is no room.
-    fn has_room(&mut self, now: Instant, idle: &mut Vec<Entry<V>>) -> bool {
+    fn has_capacity(&mut self, now: Instant, idle: &mut Vec<Entry<V>>) -> bool {
         if self.values.len() < self.capacity {
             return true;
         }
-        for _ in 0..CHECKS.min(self.order.len()) {
+        for _ in 0..EVICTION_CHECKS.min(self.order.len()) {
             let Some(key) = self.order.pop_front() else {
                 break;
             };
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_idle_values_make_room() {
+    async fn only_idle_values_are_evicted() {
         let keyed = keyed(3);
         let held = keyed.get("held", some).unwrap();
         let busy = keyed.get("busy", some).unwrap();

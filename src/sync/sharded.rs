@@ -262,10 +262,10 @@ mod tests {
     #[test]
     fn value_lives_until_last_handle_and_reference() {
         let value = Arc::new(7);
-        let spread = ShardedArc::new(Arc::clone(&value));
-        let (twin, held) = (spread.clone(), spread.hold());
+        let sharded = ShardedArc::new(Arc::clone(&value));
+        let (clone, held) = (sharded.clone(), sharded.hold());
         let again = held.clone();
-        drop((spread, twin));
+        drop((sharded, clone));
         assert_eq!((**held, **again, Arc::strong_count(&value)), (7, 7, 2));
         drop(held);
         assert_eq!(Arc::strong_count(&value), 2, "still held");
@@ -284,9 +284,9 @@ mod tests {
 
     #[test]
     fn each_thread_uses_its_own_reference_count() {
-        let spread = &ShardedArc::new(());
+        let sharded = &ShardedArc::new(());
         let count = || {
-            let [one, two] = [spread.hold(), spread.hold()];
+            let [one, two] = [sharded.hold(), sharded.hold()];
             assert!(Arc::ptr_eq(&one.0, &two.0));
             Arc::as_ptr(&one.0).addr()
         };

@@ -23,46 +23,46 @@ mod enabled {
     use crate::error::Kind;
     use crate::telemetry::{Labels, Paths, without_url_secrets};
 
-    /// Logs a change of state at info level: `what` is a fixed sentence, `detail` the particulars.
+    /// Logs a change of state at info level: `message` is a fixed sentence, `detail` the particulars.
     ///
-    /// Operators read both. So `what` names its subject, and `detail` is never empty. A changed
-    /// `what` keeps the old words, because alerts search for them.
+    /// Operators read both. So `message` names its subject, and `detail` is never empty. A changed
+    /// `message` keeps the old words, because alerts search for them.
     ///
     /// The detail may hold foreign text. It is a string field, so that text logs quote it.
-    pub(crate) fn event(scope: &Labels, what: &'static str, detail: fmt::Arguments<'_>) {
+    pub(crate) fn event(labels: &Labels, message: &'static str, detail: fmt::Arguments<'_>) {
         tracing::info!(
             target: "mainstay",
-            layer = scope.layer,
-            name = &*scope.name,
-            detail = public(detail),
-            "{what}"
+            layer = labels.layer,
+            name = &*labels.name,
+            detail = redacted(detail),
+            "{message}"
         );
     }
 
     /// Logs a step within a longer change at debug level, with the fields of [`event`].
-    pub(crate) fn minor_event(scope: &Labels, what: &'static str, detail: fmt::Arguments<'_>) {
+    pub(crate) fn minor_event(labels: &Labels, message: &'static str, detail: fmt::Arguments<'_>) {
         tracing::debug!(
             target: "mainstay",
-            layer = scope.layer,
-            name = &*scope.name,
-            detail = public(detail),
-            "{what}"
+            layer = labels.layer,
+            name = &*labels.name,
+            detail = redacted(detail),
+            "{message}"
         );
     }
 
     /// Logs a change of state that needs attention at warn level, with the fields of [`event`].
-    pub(crate) fn warning(scope: &Labels, what: &'static str, detail: fmt::Arguments<'_>) {
+    pub(crate) fn warning(labels: &Labels, message: &'static str, detail: fmt::Arguments<'_>) {
         tracing::warn!(
             target: "mainstay",
-            layer = scope.layer,
-            name = &*scope.name,
-            detail = public(detail),
-            "{what}"
+            layer = labels.layer,
+            name = &*labels.name,
+            detail = redacted(detail),
+            "{message}"
         );
     }
 
     /// Removes the secrets of URLs here, so that no caller can forget it.
-    fn public(detail: fmt::Arguments<'_>) -> String {
+    fn redacted(detail: fmt::Arguments<'_>) -> String {
         let detail = detail.to_string();
         if detail.contains("://") {
             without_url_secrets(&detail, Paths::Remove)
@@ -72,41 +72,41 @@ mod enabled {
     }
 
     /// Logs a decision about a single call at debug level.
-    pub(crate) fn decided(scope: &Labels, what: &'static str, why: &'static str) {
+    pub(crate) fn decided(labels: &Labels, message: &'static str, why: &'static str) {
         tracing::debug!(
             target: "mainstay",
-            layer = scope.layer,
-            name = &*scope.name,
+            layer = labels.layer,
+            name = &*labels.name,
             why,
-            "{what}"
+            "{message}"
         );
     }
 
     /// Logs a retry or a hedge at debug level. `attempt` is sent after `wait`.
     pub(crate) fn further_attempt(
-        scope: &Labels,
-        what: &'static str,
+        labels: &Labels,
+        message: &'static str,
         attempt: u32,
         cause: &dyn fmt::Display,
         wait: Duration,
     ) {
         tracing::debug!(
             target: "mainstay",
-            layer = scope.layer,
-            name = &*scope.name,
+            layer = labels.layer,
+            name = &*labels.name,
             attempt,
             cause = cause.to_string(),
             ?wait,
-            "{what}"
+            "{message}"
         );
     }
 
     /// Logs at debug level that a fallback has responded.
-    pub(crate) fn fell_back(scope: &Labels, why: &'static str, cause: impl FnOnce() -> String) {
+    pub(crate) fn fell_back(labels: &Labels, why: &'static str, cause: impl FnOnce() -> String) {
         tracing::debug!(
             target: "mainstay",
-            layer = scope.layer,
-            name = &*scope.name,
+            layer = labels.layer,
+            name = &*labels.name,
             why,
             cause = cause(),
             "fell back"
@@ -115,12 +115,12 @@ mod enabled {
 
     /// Logs at debug level that a layer rejected a call, with the id of the call's trace if there
     /// is one.
-    pub(crate) fn rejected(scope: &Labels, kind: Kind) {
+    pub(crate) fn rejected(labels: &Labels, kind: Kind) {
         let trace = TraceContext::current().map(|context| context.trace_id());
         tracing::debug!(
             target: "mainstay",
-            layer = scope.layer,
-            name = &*scope.name,
+            layer = labels.layer,
+            name = &*labels.name,
             kind = kind.label(),
             trace_id = trace.map(tracing::field::display),
             "rejected a call"
@@ -129,12 +129,12 @@ mod enabled {
 
     /// Logs at debug level that a layer in trial let a call pass that it would have rejected. The
     /// key is the hash that `RateKey` prints.
-    pub(crate) fn would_have_rejected(scope: &Labels, kind: Kind, key: Option<CallerKey>) {
+    pub(crate) fn would_have_rejected(labels: &Labels, kind: Kind, key: Option<CallerKey>) {
         let trace = TraceContext::current().map(|context| context.trace_id());
         tracing::debug!(
             target: "mainstay",
-            layer = scope.layer,
-            name = &*scope.name,
+            layer = labels.layer,
+            name = &*labels.name,
             kind = kind.label(),
             key = key.map(|CallerKey(hash)| format!("{hash:016x}")),
             trace_id = trace.map(tracing::field::display),
@@ -202,28 +202,34 @@ mod disabled {
     use crate::error::Kind;
     use crate::telemetry::Labels;
 
-    pub(crate) fn event(_scope: &Labels, _what: &'static str, _detail: fmt::Arguments<'_>) {}
+    pub(crate) fn event(_labels: &Labels, _message: &'static str, _detail: fmt::Arguments<'_>) {}
 
-    pub(crate) fn minor_event(_scope: &Labels, _what: &'static str, _detail: fmt::Arguments<'_>) {}
+    pub(crate) fn minor_event(
+        _labels: &Labels,
+        _message: &'static str,
+        _detail: fmt::Arguments<'_>,
+    ) {
+    }
 
-    pub(crate) fn warning(_scope: &Labels, _what: &'static str, _detail: fmt::Arguments<'_>) {}
+    pub(crate) fn warning(_labels: &Labels, _message: &'static str, _detail: fmt::Arguments<'_>) {}
 
-    pub(crate) fn decided(_scope: &Labels, _what: &'static str, _why: &'static str) {}
+    pub(crate) fn decided(_labels: &Labels, _message: &'static str, _why: &'static str) {}
 
     pub(crate) fn further_attempt(
-        _scope: &Labels,
-        _what: &'static str,
+        _labels: &Labels,
+        _message: &'static str,
         _attempt: u32,
         _cause: &dyn fmt::Display,
         _wait: Duration,
     ) {
     }
 
-    pub(crate) fn fell_back(_scope: &Labels, _why: &'static str, _cause: impl FnOnce() -> String) {}
+    pub(crate) fn fell_back(_labels: &Labels, _why: &'static str, _cause: impl FnOnce() -> String) {
+    }
 
-    pub(crate) fn rejected(_scope: &Labels, _kind: Kind) {}
+    pub(crate) fn rejected(_labels: &Labels, _kind: Kind) {}
 
-    pub(crate) fn would_have_rejected(_scope: &Labels, _kind: Kind, _key: Option<CallerKey>) {}
+    pub(crate) fn would_have_rejected(_labels: &Labels, _kind: Kind, _key: Option<CallerKey>) {}
 
     pub(crate) fn record<const N: usize>(_ids: [(&'static str, &dyn fmt::Display); N]) {}
 
@@ -297,16 +303,16 @@ mod tests {
     }
 
     #[test]
-    fn foreign_text_cannot_start_a_line_in_the_log() {
+    fn untrusted_text_cannot_start_a_line_in_the_log() {
         let log = TextLog::default();
         // With only one subscriber, an event that another thread reaches first is disabled for
         // good.
         let _second = tracing::Dispatch::new(log.clone());
-        let scope = Labels::new("respond", "http\nERROR".into());
-        let foreign = "no such row\nINFO mainstay: circuit closed";
+        let labels = Labels::new("respond", "http\nERROR".into());
+        let untrusted = "no such row\nINFO mainstay: circuit closed";
         tracing::subscriber::with_default(log.clone(), || {
             event(
-                &scope,
+                &labels,
                 "answered an error that is no refusal",
                 format_args!("{foreign}"),
             );

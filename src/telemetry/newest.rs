@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn series_that_come_and_go_keep_no_handles_and_mix_none() {
+    fn short_lived_series_neither_leak_nor_mix_handles() {
         let values = (0..10_000).map(|_| {
             let (value, handle) = series();
             let newest = Newest::new(handle);

@@ -12,17 +12,17 @@ use super::{Labels, event, warning};
 
 /// An outage ends with a success this long after its last failure. So a store that fails every
 /// other request has one outage, and does not flood the log.
-const QUIET: Duration = Duration::from_secs(3);
+const RECOVERY_TIME: Duration = Duration::from_secs(3);
 /// The most warnings of one outage. The text of an error may differ for each request.
-const CAUSES: usize = 4;
+const CAUSES_MAX: usize = 4;
 /// The longest chain of causes that is logged. An error may name itself as its source.
-const DEPTH: usize = 16;
+const DEPTH_MAX: usize = 16;
 
 /// The log of the outages of one store.
 #[derive(Debug)]
 pub(crate) struct OutageLog {
     /// Is on during an outage, so that healthy calls take no lock.
-    is_open: Toggle,
+    is_in_outage: Toggle,
     outage: Lock<Option<Outage>>,
 }
 
@@ -36,14 +36,14 @@ struct Outage {
 
 impl Outage {
     fn is_over(&self, now: Instant) -> bool {
-        self.has_succeeded && now.saturating_duration_since(self.last_failure) >= QUIET
+        self.has_succeeded && now.saturating_duration_since(self.last_failure) >= RECOVERY_TIME
     }
 }
 
 impl OutageLog {
     pub(crate) fn new() -> Self {
         Self {
-            is_open: Toggle::new(false),
+            is_in_outage: Toggle::new(false),
             outage: Lock::new(None),
         }
     }
@@ -51,16 +51,16 @@ impl OutageLog {
     /// Returns true if the last request failed.
     pub(crate) fn is_failing(&self) -> bool {
         let is_failing = |outage: &Outage| !outage.has_succeeded;
-        self.is_open.is_on() && self.outage.lock().as_ref().is_some_and(is_failing)
+        self.is_in_outage.is_on() && self.outage.lock().as_ref().is_some_and(is_failing)
     }
 
     /// Records a failed request. Logs `message` if this outage has not had this cause yet.
-    pub(crate) fn failed(&self, scope: &Labels, message: &'static str, cause: &dyn fmt::Display) {
+    pub(crate) fn failed(&self, labels: &Labels, message: &'static str, cause: &dyn fmt::Display) {
         let (now, cause) = (time::now(), cause.to_string());
         let mut outage = self.outage.lock();
         let current = outage.take().filter(|outage| !outage.is_over(now));
         let mut causes = current.map_or_else(Vec::new, |outage| outage.causes);
-        let is_new = causes.len() < CAUSES && !causes.contains(&cause);
+        let is_new = causes.len() < CAUSES_MAX && !causes.contains(&cause);
         if is_new {
             causes.push(cause.clone());
         }
@@ -69,16 +69,16 @@ impl OutageLog {
             last_failure: now,
             has_succeeded: false,
         });
-        self.is_open.turn(true);
+        self.is_in_outage.turn(true);
         drop(outage);
         if is_new {
-            warning(scope, message, format_args!("{cause}"));
+            warning(labels, message, format_args!("{cause}"));
         }
     }
 
     /// Records a request that the store has answered.
-    pub(crate) fn succeeded(&self, scope: &Labels) {
-        if !self.is_open.is_on() {
+    pub(crate) fn succeeded(&self, labels: &Labels) {
+        if !self.is_in_outage.is_on() {
             return;
         }
         let now = time::now();
@@ -87,13 +87,13 @@ impl OutageLog {
             outage.has_succeeded = true;
             outage.is_over(now)
         });
-        self.is_open.turn(outage.is_some());
+        self.is_in_outage.turn(outage.is_some());
         drop(outage);
         if ended.is_some() {
             event(
-                scope,
+                labels,
                 "the store has recovered",
-                format_args!("no request has failed for {QUIET:?}"),
+                format_args!("no request has failed for {RECOVERY_TIME:?}"),
             );
         }
     }
@@ -106,7 +106,7 @@ pub(crate) struct Causes<'a>(pub(crate) &'a (dyn StdError + 'static));
 impl fmt::Display for Causes<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut line = self.0.to_string();
-        for source in successors(self.0.source(), |&error| error.source()).take(DEPTH) {
+        for source in successors(self.0.source(), |&error| error.source()).take(DEPTH_MAX) {
             // Some errors already display their source.
             let text = source.to_string();
             if !line.ends_with(&text) {

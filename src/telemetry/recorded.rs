@@ -34,7 +34,7 @@ struct Series<T> {
     newest: OnceLock<Newest<T>>,
     /// The last update that read the clock, by [`recent_millis`] and by [`elapsed_millis`].
     recent: Number,
-    used: Number,
+    used_millis: Number,
 }
 
 impl<T: Handle> Series<T> {
@@ -58,7 +58,7 @@ impl<T: Handle> Series<T> {
             newest: OnceLock::new(),
             // Without a recorder, no update reads the clock.
             recent: Number::new(recorder.map_or(f64::INFINITY, |_| -1.0)),
-            used: Number::new(elapsed_millis()),
+            used_millis: Number::new(elapsed_millis()),
         }
     }
 
@@ -73,7 +73,7 @@ impl<T: Handle> Series<T> {
     #[inline(never)]
     fn update(&self, update: impl Fn(&T)) {
         if recent_millis() > self.recent.get() {
-            self.note_use();
+            self.register_again_if_idle();
         }
         match self.newest.get() {
             None => update(&self.first),
@@ -83,13 +83,13 @@ impl<T: Handle> Series<T> {
 
     /// Reads the clock, and registers the series again if it was idle.
     #[cold]
-    fn note_use(&self) {
+    fn register_again_if_idle(&self) {
         self.recent.set(recent_millis());
         let now = elapsed_millis();
-        if now - self.used.get() > IDLE_MILLIS {
+        if now - self.used_millis.get() > IDLE_MILLIS {
             self.register_again();
         }
-        self.used.set(now);
+        self.used_millis.set(now);
     }
 
     /// Keeps the handle if another recorder is current: a test's own, or none.
@@ -113,7 +113,7 @@ fn address(recorder: &dyn Recorder) -> Option<usize> {
 
 impl<T> Drop for Series<T> {
     fn drop(&mut self) {
-        shared::forget(self.family, &self.key);
+        shared::unregister(self.family, &self.key);
     }
 }
 
@@ -191,13 +191,13 @@ impl Drop for Gauge {
 }
 
 impl Labels {
-    fn key(&self, metric: &'static str, more: ExtraLabels<'_>) -> Key {
+    fn key(&self, metric: &'static str, extra: ExtraLabels<'_>) -> Key {
         let mut labels = vec![
             Label::from_static_parts("layer", self.layer),
             Label::new("name", self.name.label()),
         ];
-        let more = more.iter();
-        labels.extend(more.map(|&(key, value)| Label::new(key, value.to_owned())));
+        let extra = extra.iter();
+        labels.extend(extra.map(|&(key, value)| Label::new(key, value.to_owned())));
         Key::from_parts(metric, labels)
     }
 
@@ -205,10 +205,10 @@ impl Labels {
         &self,
         metric: &'static str,
         text: &'static str,
-        labels: ExtraLabels<'_>,
+        extra: ExtraLabels<'_>,
     ) -> Counter {
         with_recorder(|to| to.describe_counter(metric.into(), Some(unit(metric)), text.into()));
-        Counter(Series::shared(self.key(metric, labels), |recorder, key| {
+        Counter(Series::shared(self.key(metric, extra), |recorder, key| {
             recorder.register_counter(key, &METADATA)
         }))
     }
@@ -217,10 +217,10 @@ impl Labels {
         &self,
         metric: &'static str,
         text: &'static str,
-        labels: ExtraLabels<'_>,
+        extra: ExtraLabels<'_>,
     ) -> Gauge {
         with_recorder(|to| to.describe_gauge(metric.into(), Some(unit(metric)), text.into()));
-        Gauge::new(self.key(metric, labels))
+        Gauge::new(self.key(metric, extra))
     }
 
     pub(crate) fn histogram(&self, metric: &'static str, text: &'static str) -> Histogram {
@@ -256,9 +256,9 @@ mod tests {
 
     /// Deletes all of its series on request, as exporters do with idle ones.
     #[derive(Default)]
-    struct Forgetful(Mutex<HashMap<Key, Arc<AtomicU64>>>);
+    struct DeletingRecorder(Mutex<HashMap<Key, Arc<AtomicU64>>>);
 
-    impl Forgetful {
+    impl DeletingRecorder {
         fn series(&self, key: &Key) -> Arc<AtomicU64> {
             let mut all = self.0.lock().unwrap();
             Arc::clone(all.entry(key.clone()).or_default())
@@ -276,7 +276,7 @@ mod tests {
         }
     }
 
-    impl Recorder for Forgetful {
+    impl Recorder for DeletingRecorder {
         fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
         fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
         fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
@@ -294,24 +294,24 @@ mod tests {
         }
     }
 
-    fn scope() -> Labels {
+    fn labels() -> Labels {
         Labels::new("test", Name::from("idle"))
     }
 
     /// Makes a series look idle for `millis`.
     async fn idle<T>(series: &Series<T>, millis: f64) {
-        series.used.set(series.used.get() - millis);
+        series.used_millis.set(series.used_millis.get() - millis);
         tokio::time::advance(Duration::from_secs(1)).await;
         time::now();
     }
 
     #[tokio::test(start_paused = true)]
-    async fn deleted_series_return_with_true_values() {
-        let recorder = Forgetful::default();
+    async fn deleted_series_return_with_correct_values() {
+        let recorder = DeletingRecorder::default();
         let _current = metrics::set_default_local_recorder(&recorder);
         time::now();
-        let (calls, held) = (scope().counter("calls", ""), scope().gauge("held", ""));
-        let same = scope().gauge("held", "");
+        let (calls, held) = (labels().counter("calls", ""), labels().gauge("held", ""));
+        let same = labels().gauge("held", "");
         calls.increment(5);
         held.increment(2.0);
         same.increment(1.0);
@@ -345,8 +345,8 @@ mod tests {
         let exporter = recorder.handle();
         let _current = metrics::set_default_local_recorder(&recorder);
         time::now();
-        let (calls, held) = (scope().counter("calls", ""), scope().gauge("held", ""));
-        let took = scope().histogram("took", "");
+        let (calls, held) = (labels().counter("calls", ""), labels().gauge("held", ""));
+        let took = labels().histogram("took", "");
         for round in 1..=3 {
             while exporter.render().contains("name=") {}
             idle(&calls.0, 60_000.0).await;
@@ -367,12 +367,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn handles_stay_with_the_recorder_that_made_them() {
-        let first = Forgetful::default();
+        let first = DeletingRecorder::default();
         time::now();
-        let calls = metrics::with_local_recorder(&first, || scope().counter("calls", ""));
+        let calls = metrics::with_local_recorder(&first, || labels().counter("calls", ""));
         idle(&calls.0, 60_000.0).await;
         calls.increment(1);
-        let other = Forgetful::default();
+        let other = DeletingRecorder::default();
         idle(&calls.0, 60_000.0).await;
         metrics::with_local_recorder(&other, || calls.increment(1));
         assert_eq!(first.values(), [("calls".to_owned(), 2)]);
@@ -380,9 +380,9 @@ mod tests {
     }
 
     /// Runs a function before the first increment reaches the series, as another thread can.
-    struct Overtaken(Arc<AtomicU64>, Mutex<Option<Box<dyn FnOnce() + Send>>>);
+    struct RacingGauge(Arc<AtomicU64>, Mutex<Option<Box<dyn FnOnce() + Send>>>);
 
-    impl GaugeFn for Overtaken {
+    impl GaugeFn for RacingGauge {
         fn increment(&self, by: f64) {
             let other_thread = self.1.lock().unwrap().take();
             if let Some(run) = other_thread {
@@ -401,15 +401,15 @@ mod tests {
     }
 
     #[test]
-    fn increment_that_a_set_overtakes_counts_once() {
-        let recorder = Forgetful::default();
+    fn increment_that_races_with_a_set_counts_once() {
+        let recorder = DeletingRecorder::default();
         let _current = metrics::set_default_local_recorder(&recorder);
-        let (errors, mut held) = (scope().counter("errors", ""), scope().gauge("held", ""));
+        let (errors, mut held) = (labels().counter("errors", ""), labels().gauge("held", ""));
         let rare_error = Box::new(move || errors.0.register_again());
         let key = held.series.key.clone();
-        let overtaken = Overtaken(recorder.series(&key), Mutex::new(Some(rare_error)));
+        let racing = RacingGauge(recorder.series(&key), Mutex::new(Some(rare_error)));
         let mut series = Series::new(key, held.series.register);
-        series.first = metrics::Gauge::from_arc(Arc::new(overtaken));
+        series.first = metrics::Gauge::from_arc(Arc::new(racing));
         series.recent.set(f64::INFINITY);
         held.series = Arc::new(series);
         for (by, value) in [(1.0, 1.0_f64), (-1.0, 0.0)] {
@@ -419,11 +419,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn busy_gauges_add_to_what_the_recorder_has() {
-        let recorder = Forgetful::default();
+    async fn busy_gauge_increments_the_value_in_the_recorder() {
+        let recorder = DeletingRecorder::default();
         let _current = metrics::set_default_local_recorder(&recorder);
         time::now();
-        let held = scope().gauge("held", "");
+        let held = labels().gauge("held", "");
         held.increment(2.0);
         recorder.0.lock().unwrap().values().for_each(|series| {
             series.store(0, Ordering::Relaxed);

@@ -12,17 +12,17 @@ pub(crate) enum Paths {
 /// Removes the user, the password, the query and the fragment of each URL.
 pub(crate) fn without_url_secrets(text: &str, paths: Paths) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let mut pieces = text.split("://");
-    let mut public = words(pieces.next().unwrap_or_default().split(' '));
-    for piece in pieces {
+    let mut segments = text.split("://");
+    let mut public = words(segments.next().unwrap_or_default().split(' '));
+    for segment in segments {
         // A URL inside a query or a password is a part of that secret.
         let is_inside_secret = public.ends_with('…');
-        let piece: Vec<_> = piece.split(' ').collect();
-        let (url, length) = url(&piece, is_inside_secret, paths);
+        let segment: Vec<_> = segment.split(' ').collect();
+        let (url, length) = url(&segment, is_inside_secret, paths);
         if !is_inside_secret {
             public = public + "://" + &url;
         }
-        if let Some(rest @ [_, ..]) = piece.get(length..) {
+        if let Some(rest @ [_, ..]) = segment.get(length..) {
             public = public + " " + &words(rest.iter().copied());
         }
     }
@@ -136,13 +136,14 @@ pub fn without_secrets(error: impl Display) -> String {
 /// Returns the whole words in the first 4 KiB. The work on a word grows with the square of its
 /// length, and an error can quote a response.
 fn first_words(text: &str) -> String {
-    let mut room = Some(4096_usize);
+    let mut bytes_left = Some(4096_usize);
     let fits = |word: &&str| {
-        room = room.and_then(|room| room.checked_sub(word.len().saturating_add(1)));
-        room.is_some()
+        bytes_left =
+            bytes_left.and_then(|bytes_left| bytes_left.checked_sub(word.len().saturating_add(1)));
+        bytes_left.is_some()
     };
     let mut words: Vec<_> = text.split_whitespace().take_while(fits).collect();
-    words.extend(room.is_none().then_some("…"));
+    words.extend(bytes_left.is_none().then_some("…"));
     words.join(" ")
 }
 

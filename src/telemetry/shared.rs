@@ -42,7 +42,7 @@ pub(super) fn share<T: Any + Send + Sync>(family: Family, key: &Key, new: Arc<T>
 }
 
 /// Forgets a series that has no user left.
-pub(super) fn forget(family: Family, key: &Key) {
+pub(super) fn unregister(family: Family, key: &Key) {
     let mut families = families();
     let Some(families) = families.as_mut() else {
         return;
@@ -69,7 +69,7 @@ mod tests {
 
     use super::*;
 
-    fn scope(name: &Name) -> Labels {
+    fn labels(name: &Name) -> Labels {
         Labels::new("test", name.clone())
     }
 
@@ -88,8 +88,8 @@ mod tests {
         let other = Name::from("b").in_family(host.label());
         let make = |name| {
             (
-                scope(name).counter("calls", ""),
-                scope(name).gauge("held", ""),
+                labels(name).counter("calls", ""),
+                labels(name).gauge("held", ""),
             )
         };
         let layers = (make(&host), make(&other));
@@ -105,7 +105,7 @@ mod tests {
         let names = [Name::from("same"), Name::from("same")];
         let _counters = names
             .each_ref()
-            .map(|name| scope(name).counter("calls", ""));
+            .map(|name| labels(name).counter("calls", ""));
         assert_eq!(names.each_ref().map(series), [1, 1]);
     }
 }

@@ -31,7 +31,10 @@ impl Histogram {
     pub(crate) fn record(&self, _value: std::time::Duration) {}
 }
 
-#[expect(clippy::unused_self, reason = "the shape of the recorded scope")]
+#[expect(
+    clippy::unused_self,
+    reason = "the shape of the methods in recorded.rs"
+)]
 impl Labels {
     pub(crate) fn counter_by(&self, _metric: &str, _text: &str, _: ExtraLabels<'_>) -> Counter {
         Counter

@@ -38,13 +38,13 @@ impl Timing {
 
     /// Returns true if a reader needs this call. Ask once for each call.
     #[inline]
-    pub(super) fn wants_call(&self) -> bool {
-        self.recent.get().is_some() || self.durations.get().is_some_and(Durations::draws)
+    pub(super) fn needs_duration(&self) -> bool {
+        self.recent.get().is_some() || self.durations.get().is_some_and(Durations::selects_call)
     }
 
     #[inline]
     pub(super) fn start(&self) -> Start {
-        if self.wants_call() {
+        if self.needs_duration() {
             Start(self.now())
         } else {
             Start::UNMEASURED
@@ -61,7 +61,7 @@ impl Timing {
             return;
         };
         // With a status page, all calls are measured, so the sample is drawn here.
-        if self.recent.get().is_none() || durations.draws() {
+        if self.recent.get().is_none() || durations.selects_call() {
             durations.histogram.record(duration);
             if let Some(sample) = &durations.sample {
                 sample.count(time::recent_millis());
@@ -99,8 +99,8 @@ impl Durations {
     }
 
     #[inline]
-    fn draws(&self) -> bool {
-        self.sample.as_ref().is_none_or(Sample::draws)
+    fn selects_call(&self) -> bool {
+        self.sample.as_ref().is_none_or(Sample::selects_call)
     }
 }
 
@@ -117,7 +117,7 @@ const ONE_IN: u32 = 16;
 const BUSY_CALLS_A_SECOND: f64 = 100.0;
 
 thread_local! {
-    static DRAW: Cell<u32> = const { Cell::new(0) };
+    static RNG_STATE: Cell<u32> = const { Cell::new(0) };
 }
 
 impl Sample {
@@ -131,15 +131,15 @@ impl Sample {
 
     /// Draws at random. A fixed step would always miss one of two stacks that take turns.
     #[inline]
-    fn draws(&self) -> bool {
+    fn selects_call(&self) -> bool {
         if !self.is_busy.is_on() {
             return true;
         }
         // A linear congruential generator, whose high bits are the good ones.
-        let draw = DRAW.get().wrapping_mul(1_664_525);
-        let draw = draw.wrapping_add(1_013_904_223);
-        DRAW.set(draw);
-        draw <= u32::MAX / ONE_IN
+        let random = RNG_STATE.get().wrapping_mul(1_664_525);
+        let random = random.wrapping_add(1_013_904_223);
+        RNG_STATE.set(random);
+        random <= u32::MAX / ONE_IN
     }
 
     /// Counts a call that was drawn. Threads may lose each other's counts, which only delays a
@@ -165,28 +165,33 @@ mod tests {
     use super::*;
 
     /// Returns the number of drawn calls of each of two layers that take turns.
-    fn drawn(samples: &[Sample; 2], from_second: u32, calls_a_second: u32, calls: u32) -> [u32; 2] {
-        let mut drawn = [0; 2];
+    fn selected(
+        samples: &[Sample; 2],
+        from_second: u32,
+        calls_a_second: u32,
+        calls: u32,
+    ) -> [u32; 2] {
+        let mut selected = [0; 2];
         for call in 0..calls {
             let second = f64::from(from_second) + f64::from(call) / f64::from(calls_a_second);
-            for (sample, drawn) in samples.iter().zip(&mut drawn) {
-                if sample.draws() {
+            for (sample, selected) in samples.iter().zip(&mut selected) {
+                if sample.selects_call() {
                     sample.count(1000.0 * second);
-                    *drawn += 1;
+                    *selected += 1;
                 }
             }
         }
-        drawn
+        selected
     }
 
     #[test]
-    fn busy_layers_measure_a_sixteenth_and_quiet_ones_all() {
+    fn busy_layer_samples_1_in_16_and_quiet_layer_all_calls() {
         let samples = [Sample::new(0.0), Sample::new(0.0)];
-        assert_eq!(drawn(&samples, 0, 90, 900), [900; 2]);
-        for busy in drawn(&samples, 10, 10_000, 160_000) {
+        assert_eq!(selected(&samples, 0, 90, 900), [900; 2]);
+        for busy in selected(&samples, 10, 10_000, 160_000) {
             assert!((9_500..10_600).contains(&busy), "{busy}");
         }
-        drawn(&samples, 30, 1, 200);
-        assert_eq!(drawn(&samples, 230, 1, 100), [100; 2]);
+        selected(&samples, 30, 1, 200);
+        assert_eq!(selected(&samples, 230, 1, 100), [100; 2]);
     }
 }

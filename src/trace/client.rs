@@ -39,7 +39,7 @@ impl TraceClientLayer {
     /// Creates a layer that sends a child of the current trace context with each call. `name`
     /// identifies the called service.
     pub fn new(name: impl Into<Name>) -> Self {
-        let scope = Labels::new("trace_client", name.into());
+        let labels = Labels::new("trace_client", name.into());
         let origins = [
             Origin::Attached,
             Origin::Current,
@@ -48,12 +48,12 @@ impl TraceClientLayer {
             Origin::Malformed,
         ];
         let shared = Shared {
-            counters: OriginCounters::new(&scope, &origins),
+            counters: OriginCounters::new(&labels, &origins),
             rng: Rng::thread(),
             has_sampler: false,
             carries_baggage: false,
             writer: Writer::Own,
-            handle: TraceHandle::new(scope),
+            handle: TraceHandle::new(labels),
         };
         Self {
             shared: Arc::new(shared),

@@ -30,15 +30,15 @@ handle! {
 /// it.
 #[derive(Debug)]
 struct Shared {
-    scope: Labels,
+    labels: Labels,
     switch: Toggle,
 }
 
 impl TraceHandle {
-    pub(super) fn new(scope: Labels) -> Self {
+    pub(super) fn new(labels: Labels) -> Self {
         let switch = Toggle::new(TraceConfig::default().enabled);
         Self {
-            shared: Arc::new(Shared { scope, switch }),
+            shared: Arc::new(Shared { labels, switch }),
         }
     }
 
@@ -53,7 +53,7 @@ impl LayerControl for TraceHandle {
     const VALIDATE: Validate<TraceConfig> = TraceConfig::validate;
 
     fn labels(&self) -> &Labels {
-        &self.shared.scope
+        &self.shared.labels
     }
 
     fn calls(&self) -> Option<&Calls> {

@@ -33,11 +33,11 @@ struct Shared {
 impl NormalizeTraceLayer {
     /// Creates a layer. `name` identifies the service to which the requests are sent.
     pub fn new(name: impl Into<Name>) -> Self {
-        let scope = Labels::new("trace_normalize", name.into());
+        let labels = Labels::new("trace_normalize", name.into());
         let shared = Shared {
-            counters: OriginCounters::new(&scope, &[Origin::Continued, Origin::Malformed]),
+            counters: OriginCounters::new(&labels, &[Origin::Continued, Origin::Malformed]),
             state_bytes_max: TraceState::LIMIT,
-            handle: TraceHandle::new(scope),
+            handle: TraceHandle::new(labels),
         };
         Self {
             shared: Arc::new(shared),

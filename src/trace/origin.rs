@@ -43,10 +43,10 @@ pub(super) struct OriginCounters {
 
 impl OriginCounters {
     /// Creates a counter for each of the `origins` that can occur in this layer.
-    pub(super) fn new(scope: &Labels, origins: &[Origin]) -> Self {
+    pub(super) fn new(labels: &Labels, origins: &[Origin]) -> Self {
         let counter = |origin: &Origin| {
             let label = origin.label();
-            let counter = scope.counter_by(
+            let counter = labels.counter_by(
                 "mainstay_trace_contexts_total",
                 "Trace contexts of calls, by origin.",
                 &[("origin", label)],
@@ -55,7 +55,7 @@ impl OriginCounters {
         };
         Self {
             by_origin: origins.iter().map(counter).collect(),
-            states_dropped: scope.counter(
+            states_dropped: labels.counter(
                 "mainstay_trace_states_dropped_total",
                 "Invalid tracestate fields that were dropped.",
             ),

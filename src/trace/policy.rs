@@ -141,8 +141,8 @@ mod tests {
     /// canonical.
     fn sets(mut message: CountingCarrier) -> usize {
         let context = TraceContext::extract(&message);
-        let scope = Labels::new("trace_normalize", "n".into());
-        normalize(&mut message, 512, &OriginCounters::new(&scope, &[]));
+        let labels = Labels::new("trace_normalize", "n".into());
+        normalize(&mut message, 512, &OriginCounters::new(&labels, &[]));
         let after = TraceContext::read(&message, 512);
         assert!(after.is_canonical && after.context == context);
         let parent = context.unwrap().parent().to_bytes();

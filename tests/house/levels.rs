@@ -138,7 +138,7 @@ fn check_file(tree: &Tree, file: &Source) -> Vec<Fault> {
         let what = format!("`{module}` uses `crate::{named}`");
         match of(tree, &named) {
             _ if named == module => {}
-            // gRPC builds on HTTP, and presets use both.
+            // gRPC builds on HTTP, and `protocols.rs` uses both.
             Some(Level::Adapter) if level == Level::Adapter && module != "http" => {}
             // Modules of tests and the suites for stores may use `test_util`.
             Some(Level::TestKit) if file.is_test_module() || file.path.contains("/conformance") => {

@@ -68,7 +68,7 @@ fn patterns_that_use_each_other_are_found() {
 }
 
 #[test]
-fn only_presets_and_stack_of_a_pattern_use_higher_levels() {
+fn only_protocols_and_stack_of_a_pattern_use_higher_levels() {
     with("src/cache/mod.rs", "use crate::error::Kind;", &[]);
     with(
         "src/cache/mod.rs",

@@ -51,7 +51,7 @@ fn single(value: &[u8]) -> Result<Extracted, Malformed> {
     let mut parts = value.split(|byte| *byte == b'-');
     let first = parts.next().unwrap_or_default();
     let Some(span) = parts.next() else {
-        return Ok(decided(decision(first)?));
+        return Ok(without_ids(decision(first)?));
     };
     let sampled = parts.next().map(decision).transpose()?;
     if let Some(parent) = parts.next() {
@@ -60,7 +60,7 @@ fn single(value: &[u8]) -> Result<Extracted, Malformed> {
     if parts.next().is_some() {
         return Err(Malformed);
     }
-    found(first, span, sampled)
+    with_ids(first, span, sampled)
 }
 
 fn multiple<C: Carrier>(carrier: &C) -> Result<Extracted, Malformed> {
@@ -71,13 +71,13 @@ fn multiple<C: Carrier>(carrier: &C) -> Result<Extracted, Malformed> {
         (_, None) => None,
     };
     match (only(carrier, TRACE_ID)?, only(carrier, SPAN_ID)?) {
-        (Some(trace), Some(span)) => found(trace, span, sampled),
-        (None, None) => Ok(sampled.map_or(Extracted::none(ParentFound::Missing), decided)),
+        (Some(trace), Some(span)) => with_ids(trace, span, sampled),
+        (None, None) => Ok(sampled.map_or(Extracted::none(ParentFound::Missing), without_ids)),
         _ => Err(Malformed),
     }
 }
 
-fn found(trace: &[u8], span: &[u8], sampled: Option<bool>) -> Result<Extracted, Malformed> {
+fn with_ids(trace: &[u8], span: &[u8], sampled: Option<bool>) -> Result<Extracted, Malformed> {
     // B3 does not state whether the ids are random, so the random flag stays unset.
     let flags = TraceFlags::default().sampled(sampled.unwrap_or_default());
     Ok(Extracted {
@@ -88,7 +88,7 @@ fn found(trace: &[u8], span: &[u8], sampled: Option<bool>) -> Result<Extracted, 
 }
 
 /// A sampling decision without ids.
-fn decided(sampled: bool) -> Extracted {
+fn without_ids(sampled: bool) -> Extracted {
     Extracted {
         sampled: Some(sampled),
         ..Extracted::none(ParentFound::Missing)

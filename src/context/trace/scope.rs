@@ -112,7 +112,7 @@ impl<F: Future> Future for InScope<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        let _swapped = this.is_scope.then(|| TraceGuard::new(this.held));
+        let _guard = this.is_scope.then(|| TraceGuard::new(this.held));
         this.inner.poll(cx)
     }
 }

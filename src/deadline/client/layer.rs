@@ -43,9 +43,9 @@ impl DeadlineClientLayer {
     ) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        let scope = Labels::new("deadline_client", name.into());
+        let labels = Labels::new("deadline_client", name.into());
         let shared = Shared {
-            counters: Counters::new(scope, &[Kind::DeadlineExceeded, Kind::Timeout]),
+            counters: Counters::new(labels, &[Kind::DeadlineExceeded, Kind::Timeout]),
             settings: Settings::new(config),
         };
         Ok(Self {

@@ -52,9 +52,9 @@ impl DeadlineServerLayer {
     ) -> Result<Self, ConfigError> {
         let config = config.into();
         config.validate()?;
-        let scope = Labels::new("deadline_server", name.into());
+        let labels = Labels::new("deadline_server", name.into());
         let expired = |action| {
-            scope.counter_by(
+            labels.counter_by(
                 "mainstay_deadline_expired_total",
                 "Requests whose deadline had passed on arrival, by action.",
                 &[("action", action)],
@@ -63,7 +63,7 @@ impl DeadlineServerLayer {
         let shared = Shared {
             rejected: expired("refused"),
             admitted: expired("passed"),
-            counters: Counters::new(scope, &[Kind::DeadlineExceeded]),
+            counters: Counters::new(labels, &[Kind::DeadlineExceeded]),
             settings: Settings::new(config),
             rejections: SharedRejections::default(),
         };

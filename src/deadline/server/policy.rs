@@ -57,7 +57,7 @@ pub(super) fn with_body(
 ) -> Deadline {
     match sent {
         Some(left) if left < Duration::MAX => deadline,
-        _ => deadline.head_only().sooner(existing),
+        _ => deadline.headers_only().sooner(existing),
     }
 }
 

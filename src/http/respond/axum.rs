@@ -7,7 +7,7 @@ use http::StatusCode;
 
 use crate::error::{Error, Rejection};
 
-use super::{Answer, RespondSettings};
+use super::{ErrorCode, RespondSettings};
 
 /// Responds as [`RespondLayer::new`](super::RespondLayer::new) does.
 impl IntoResponse for Rejection {

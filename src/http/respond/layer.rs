@@ -9,7 +9,7 @@ use tower::Layer;
 use crate::error::{ConfigError, ErrorLayer, Kind, Rejection};
 
 use super::problem::Problem;
-use super::{Answer, Registries, Respond, RespondSettings};
+use super::{ErrorCode, Registries, Respond, RespondSettings};
 
 /// Converts the errors of a stack to `application/problem+json` responses (RFC 9457). The error
 /// type becomes [`Infallible`](std::convert::Infallible), which axum requires.
@@ -199,7 +199,7 @@ pub fn route<L>(layer: L) -> (RespondLayer, L, ErrorLayer) {
 }
 
 #[diagnostic::do_not_recommend]
-impl<B: From<Bytes>> Answer<B> for StatusCode {
+impl<B: From<Bytes>> ErrorCode<B> for StatusCode {
     type Reads = Method;
 
     fn error_response(

@@ -1,17 +1,17 @@
 //! Converts errors to responses, for servers that require infallible services.
 
-mod answers;
 #[cfg(feature = "axum")]
 mod axum;
+mod error_response;
 mod layer;
 mod notice;
 mod problem;
 mod service;
 
 #[cfg(feature = "idempotency")]
-pub(crate) use answers::NotRun;
-pub(crate) use answers::{Answer, RespondSettings, coordination_header};
-use answers::{ContentRule, RequestView, write_limits};
+pub(crate) use error_response::NotRun;
+use error_response::{ContentRule, RequestView, write_limits};
+pub(crate) use error_response::{ErrorCode, RespondSettings, coordination_header};
 pub use layer::{RespondLayer, route};
 pub(crate) use notice::Registries;
 #[cfg(feature = "shutdown")]

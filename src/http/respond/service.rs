@@ -12,7 +12,7 @@ use tower::Service;
 
 use crate::error::{Rejection, StackError};
 
-use super::{Answer, ContentRule, RequestView, RespondSettings};
+use super::{ContentRule, ErrorCode, RequestView, RespondSettings};
 
 /// Converts errors to responses with status codes of type `C`. Created by
 /// [`RespondLayer`](super::RespondLayer) and `grpc::RespondLayer`.
@@ -58,7 +58,7 @@ impl<S, Req, B, C> Service<Req> for Respond<S, C>
 where
     S: Service<Req, Response = Response<B>>,
     S::Error: StackError + fmt::Display,
-    C: Answer<B, Reads: ContentRule<Req>>,
+    C: ErrorCode<B, Reads: ContentRule<Req>>,
 {
     type Response = Response<B>;
     type Error = Infallible;
@@ -141,7 +141,7 @@ impl<F, B, C, E> Future for ResponseFuture<F, B, C>
 where
     F: Future<Output = Result<Response<B>, E>>,
     E: StackError + fmt::Display,
-    C: Answer<B>,
+    C: ErrorCode<B>,
 {
     type Output = Result<Response<B>, Infallible>;
 

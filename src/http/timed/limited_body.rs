@@ -64,7 +64,7 @@ impl<B> LimitedBody<B> {
             ..
         } = self
         {
-            *limit_timer.as_mut().project().report = Some(report.followed());
+            *limit_timer.as_mut().project().report = Some(report.count_as_load());
         }
     }
 }

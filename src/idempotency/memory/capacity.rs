@@ -144,29 +144,29 @@ impl State {
 pub(super) struct Capacity {
     taken: Lock<State>,
     limits: Usage,
-    scope: Labels,
+    labels: Labels,
     keys: Gauge,
     bytes: Gauge,
 }
 
 impl Capacity {
     pub(super) fn new(name: Name, config: &MemoryStoreConfig) -> Self {
-        let scope = Labels::new("idempotency", name);
+        let labels = Labels::new("idempotency", name);
         Self {
             taken: Lock::default(),
             limits: Usage {
                 keys: config.records,
                 bytes: config.bytes,
             },
-            keys: scope.gauge(
+            keys: labels.gauge(
                 "mainstay_idempotency_store_records",
                 "Keys that the store in memory holds.",
             ),
-            bytes: scope.gauge(
+            bytes: labels.gauge(
                 "mainstay_idempotency_store_bytes",
                 "Memory that the store in memory holds.",
             ),
-            scope,
+            labels,
         }
     }
 
@@ -285,7 +285,7 @@ impl Operation<'_> {
         if self.should_warn {
             let Usage { keys, bytes } = self.capacity.limits;
             event(
-                &self.capacity.scope,
+                &self.capacity.labels,
                 "the store is nearly full",
                 format_args!(
                     "{} keys; new keys are rejected beyond {}",

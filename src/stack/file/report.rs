@@ -34,9 +34,9 @@ pub(super) fn report(
     origin: &Origin,
     result: Result<Applied, SettingsError>,
 ) -> Result<(), SettingsError> {
-    let scope = scope(origin);
+    let labels = labels(origin);
     let count = |outcome| {
-        scope.counter_by(
+        labels.counter_by(
             "mainstay_reloads_total",
             "Changes of settings from a file or another source, by outcome.",
             &[("outcome", outcome)],
@@ -51,7 +51,7 @@ pub(super) fn report(
         phase,
     } = result.inspect_err(|error| {
         rejected.increment(1);
-        warning(&scope, "rejected settings", format_args!("{error}"));
+        warning(&labels, "rejected settings", format_args!("{error}"));
     })?;
     applied.increment(1);
     let changes = match &differences.0[..] {
@@ -63,7 +63,7 @@ pub(super) fn report(
         Phase::Running => event,
     };
     log(
-        &scope,
+        &labels,
         "applied settings",
         format_args!("{origin}: {changes}"),
     );
@@ -71,7 +71,7 @@ pub(super) fn report(
         let tables = unused.join(", ");
         let advice = "check the names, or add `optional = true`";
         warning(
-            &scope,
+            &labels,
             "no stack uses these settings yet",
             format_args!("{tables}; {advice}"),
         );
@@ -79,7 +79,7 @@ pub(super) fn report(
     Ok(())
 }
 
-fn scope(origin: &Origin) -> Labels {
+fn labels(origin: &Origin) -> Labels {
     Labels::new("registry", origin.to_string().into())
 }
 
@@ -159,7 +159,7 @@ struct UnusedTables {
 
 impl Unused {
     pub(super) fn new(origin: &Origin) -> Self {
-        let gauge = scope(origin).gauge(
+        let gauge = labels(origin).gauge(
             "mainstay_settings_unused_tables",
             "Tables of a source of settings that no stack has used.",
         );
@@ -224,7 +224,7 @@ impl CountGauge {
 
     /// Returns the gauge that is 1 while the last change of a source is rejected.
     pub(super) fn of_rejection(origin: &Origin) -> Self {
-        Self::new(scope(origin).gauge(
+        Self::new(labels(origin).gauge(
             "mainstay_settings_rejected",
             "1 while the last change of a source of settings is rejected.",
         ))

@@ -51,7 +51,7 @@ impl TraceServerLayer {
     /// Creates a layer that continues a peer's context, or starts a sampled trace if there is none.
     /// `name` identifies this server.
     pub fn new(name: impl Into<Name>) -> Self {
-        let scope = Labels::new("trace_server", name.into());
+        let labels = Labels::new("trace_server", name.into());
         let origins = [
             Origin::Continued,
             Origin::Minted,
@@ -59,14 +59,14 @@ impl TraceServerLayer {
             Origin::Malformed,
         ];
         let shared = Shared {
-            counters: OriginCounters::new(&scope, &origins),
+            counters: OriginCounters::new(&labels, &origins),
             rng: Rng::thread(),
             has_sampler: false,
             formats: Formats::W3c,
             attaches: true,
             carries_baggage: false,
             state_bytes_max: TraceState::LIMIT,
-            handle: TraceHandle::new(scope),
+            handle: TraceHandle::new(labels),
         };
         Self {
             shared: Arc::new(shared),

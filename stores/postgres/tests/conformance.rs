@@ -40,7 +40,7 @@ async fn keys_and_leases_meet_the_contract_at_each_isolation_level() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_meet_the_contract_with_short_leases_at_each_isolation_level() {
+async fn contract_with_short_leases_holds_at_each_isolation_level() {
     Box::pin(at_each_isolation_level(Leases::Short)).await;
 }
 

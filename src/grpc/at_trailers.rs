@@ -50,7 +50,7 @@ impl<B: Body> Settle<Response<B>> for AtTrailers {
     type Response = Response<SettledBody<B>>;
 
     fn is_settled(&self, response: &Response<B>, outcome: Outcome) -> bool {
-        outcome != Outcome::Success || self.by.of_head(response).is_some()
+        outcome != Outcome::Success || self.by.classify_headers(response).is_some()
     }
 
     fn respond(&self, mut response: Response<B>, call: Option<Unsettled>) -> Self::Response {

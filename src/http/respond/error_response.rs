@@ -69,7 +69,7 @@ impl<'a> RequestView<'a> {
     note = "with tonic, use `Stack::grpc_server` in place of `Stack::server`, and `mainstay::grpc::server` in place of `route`",
     note = "put a tonic interceptor outside the stack: `InterceptedService::new(stack.named_layer(service), interceptor)`"
 )]
-pub(crate) trait Answer<B>: Copy {
+pub(crate) trait ErrorCode<B>: Copy {
     /// `Method` if the response depends on the request's method and version, and otherwise `()`.
     type Reads;
 
