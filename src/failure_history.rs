@@ -1,34 +1,37 @@
-//! Three questions that several layers ask about a service: is it down, did a call hang, and is a
-//! failure too old to count?
+//! Rules that several layers share. They decide whether a service is down, whether a call has hung,
+//! and when old failures expire.
 
 use std::time::Duration;
 
 use crate::time::{self, Instant};
 
-/// A failure counts for this time from the start of its call. It is a little less than the healthy
-/// minute after which a layer with its defaults is as new.
+/// A failure counts for this time from the start of its call. After one healthy minute, a layer
+/// with its defaults must behave like a new layer, so this is a little less than a minute.
 pub(crate) const TTL_FROM_START: Duration = Duration::from_secs(55);
 
-/// It also counts for this time from its end. A call that meets the end of a fault may fail 30 s
-/// later, at the default timeout, and both times together must fit into that minute.
+/// A failure also counts for this time from the end of its call. A call that starts at the end of a
+/// fault may fail 30 s later, at the default timeout. Both times together must fit into that
+/// minute.
 pub(crate) const TTL_FROM_END: Duration = Duration::from_secs(25);
 
-/// No younger call has hung, because a fast service may pause this long for its garbage collector.
+/// A call counts as hung only after this time, because a fast service may pause this long for
+/// garbage collection.
 const HANG_MIN: Duration = Duration::from_millis(100);
 
-/// The usual share of failures follows this number of successes. A service that has recovered is
-/// therefore trusted again after about a hundred.
+/// The usual failure rate is a moving average over about this number of successes. A service that
+/// has recovered is therefore trusted again after about a hundred successes.
 const RECENT_SUCCESSES: f64 = 16.0;
 
-/// Bad luck explains a run of failures if it is more probable than this. A busy client has a
-/// million runs a day.
+/// A failure streak is an outage if its probability by chance is at most this. A busy client has a
+/// million streaks a day.
 const FALSE_POSITIVE_RATE: f64 = 1e-6;
 
-/// This run is always an outage. A service that answers 3 % of its calls almost never has one.
+/// A streak of this length is always an outage. A service with a success rate of 3 % almost never
+/// has one.
 const STREAK_MAX: f64 = 500.0;
 
 /// Returns true if a call of this age has taken `factor` times the usual duration. Without a usual
-/// duration, the service may hang from the start.
+/// duration, only [`HANG_MIN`] applies, because a service may hang from its first call.
 pub(crate) fn has_hung(age: Duration, usual: Option<Duration>, factor: u32) -> bool {
     age >= HANG_MIN.max(usual.unwrap_or_default().saturating_mul(factor))
 }
@@ -65,14 +68,14 @@ pub(crate) struct FailureHistory {
     /// The number of failures since the last success.
     streak: u32,
     successes: f64,
-    /// The failures between the successes.
+    /// The weighted number of failures between the successes.
     failures: f64,
     /// The total duration of the successes, in seconds.
     took: f64,
 }
 
 impl FailureHistory {
-    /// Records successes of this mean duration, which end the run of failures.
+    /// Records successes of this mean duration, which end the failure streak.
     pub(crate) fn record_successes(&mut self, count: u32, took: Duration) {
         let kept = (1.0 - 1.0 / RECENT_SUCCESSES).powf(count.into());
         let added = RECENT_SUCCESSES * (1.0 - kept);
@@ -98,10 +101,11 @@ impl FailureHistory {
         Duration::try_from_secs_f64(self.took / self.successes).ok()
     }
 
-    /// Returns true if the run of failures is longer than the usual failures explain.
+    /// Returns true if the failure streak is too long to be chance at the usual failure rate.
     ///
-    /// After `s` successes and `f` failures, a run of `r` has a chance of about `(f / (f + r))^s`.
-    /// Unlike `share^r`, this allows for the error of a share that few calls have shown.
+    /// After `s` successes and `f` failures, a streak of `r` has a probability of about `(f / (f +
+    /// r))^s`. Unlike `rate^r`, this allows for the uncertainty of a failure rate that is based on
+    /// few calls.
     pub(crate) fn is_down(&self) -> bool {
         let by_chance =
             self.failures * (FALSE_POSITIVE_RATE.powf(-1.0 / self.successes.max(1.0)) - 1.0);

@@ -281,7 +281,7 @@
 //! | [`error`], [`classify`], [`context`], [`budget`], [`replay`], [`telemetry`] | shared by all layers |
 //! | [`status`] | health checks and a status page for axum; feature `status` |
 //! | [`shutdown`] | graceful shutdown of servers, running handlers and workers, on SIGTERM; feature `shutdown` |
-//! | [`test_util`] | a test kit for your own layers; feature `test-util` |
+//! | [`test_util`] | test helpers for your own layers; feature `test-util` |
 //!
 //! # How layers fit together
 //! - **Order.** For a client, outermost first: retry, bulkhead, breaker, timeout,

@@ -25,8 +25,8 @@ pub trait Replay<Req> {
     /// ([`Executed::No`](crate::Executed::No)).
     fn is_safe(&self, request: &Req) -> bool;
 
-    /// Returns true if two copies may run at the same time, and either response will do. Only these
-    /// requests are hedged. Default: as [`is_safe`](Self::is_safe).
+    /// Returns true if two copies may run at the same time, and either response is acceptable. Only
+    /// these requests are hedged. Default: as [`is_safe`](Self::is_safe).
     fn is_safe_in_parallel(&self, request: &Req) -> bool {
         self.is_safe(request)
     }

@@ -10,8 +10,8 @@ pub(crate) trait BodyListener: Send + Sync {
     fn correct(&self, attempt: (u32, u32), failed: bool);
 }
 
-/// An extension of a response whose head was a success. The first layer that follows the body
-/// takes it, so the balancer needs no body type of its own.
+/// An extension of a response whose headers were classified as a success. The first layer that
+/// wraps the body takes it, so the balancer needs no body type of its own.
 pub struct BodyReport {
     listener: AssertUnwindSafe<Arc<dyn BodyListener>>,
     attempt: (u32, u32),
@@ -34,8 +34,8 @@ impl BodyReport {
         }
     }
 
-    /// Counts the body as load until this is dropped. A report that stays in a response is no load,
-    /// because a head may be kept for ever.
+    /// Counts the body as load until this is dropped. A report that stays in a response is not
+    /// counted, because the response's headers may be kept indefinitely.
     pub(crate) fn count_as_load(mut self) -> Self {
         self.open_stream = self.streams.upgrade();
         self

@@ -12,7 +12,7 @@ use crate::error::ConfigError;
 /// `http::Request`s.
 ///
 /// A list of pairs is a carrier too: `Vec<(String, Vec<u8>)>` or `Vec<(String, String)>`. A message
-/// with such a list passes the three methods on:
+/// with such a list forwards the three methods to it:
 ///
 /// ```
 /// use mainstay::context::{Carrier, Field};
@@ -75,7 +75,7 @@ pub trait Carrier {
     /// Removes the [attached](Self::attach) value of this type.
     fn detach<T: Clone + Send + Sync + 'static>(&mut self) {}
 
-    /// Returns false if the message has none of these fields for certain.
+    /// Returns false only if the message certainly has none of these fields.
     #[doc(hidden)]
     fn may_have_any_field(&self, _fields: &[Field]) -> bool {
         true

@@ -39,7 +39,8 @@ struct Due {
 }
 
 impl Due {
-    /// Returns this instant, with the earlier of the two ends of the body.
+    /// Combines this deadline with a `later` one. Keeps this instant, and the earlier of the two
+    /// body deadlines.
     fn before(self, later: Self) -> Self {
         if self.body_millis == 0 {
             return self;
@@ -105,7 +106,8 @@ impl Deadline {
         Self { due: Some(due) }
     }
 
-    /// Returns a deadline that limits only the head of a response, also in further calls.
+    /// Returns a deadline that limits only the wait for the response headers, also in downstream
+    /// calls.
     pub(crate) fn headers_only(self) -> Self {
         let body_millis = u32::MAX;
         Self {

@@ -1,4 +1,4 @@
-//! The mark of a response that came from a fallback.
+//! Marks a response that came from a fallback.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use crate::error::{Executed, Rejection};
 use crate::value::Name;
 
 tokio::task_local! {
-    /// The first mark that the watched future has met.
+    /// The first [`Degraded`] that was reported inside the watched future.
     static SEEN: Cell<Option<Degraded>>;
 }
 

@@ -1,4 +1,4 @@
-//! The mark of a request whose idempotency key the client has just generated.
+//! Marks a request whose idempotency key the client has just generated.
 
 use std::sync::Arc;
 
@@ -6,14 +6,15 @@ use crate::sync::Toggle;
 
 /// Proves that no earlier call has used a request's idempotency key.
 ///
-/// The mark has the key, because a later layer may replace the header. It holds for one call,
-/// because a worker may keep a clone of the request, and resend it a day later.
+/// It contains the key, because a later layer may replace the header. It is valid for only one
+/// call, because a worker may keep a clone of the request, and resend it a day later.
 #[derive(Clone, Debug)]
 pub(crate) struct GeneratedKey {
     key: [u8; Self::LENGTH],
     /// Shared by all clones of the request.
     was_sent: Arc<Toggle>,
-    /// True if this clone was the first to be sent. So an inner breaker gets the same result.
+    /// True if this clone was the first to be sent. It is stored, so that an inner breaker gets the
+    /// same result.
     is_first: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Shows a cache that a response came from an injected fault. A response of any type can be one.
+//! Lets a cache detect that a response came from an injected fault. It uses a task-local, so it
+//! works for responses of any type.
 
 use std::cell::Cell;
 

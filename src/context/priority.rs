@@ -18,7 +18,7 @@ use super::{Carrier, Field, Scope};
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Priority {
-    /// Nobody waits for the result, such as that of a report at night.
+    /// No user waits for the result, as with a nightly report.
     Background,
     /// The caller can do without the result, such as a recommendation on a page.
     Low,
@@ -52,7 +52,7 @@ impl Priority {
 
     /// Reads the priority from the fields of a message. Returns `None` if there is no such field.
     ///
-    /// An unknown value is the default priority, and so are several values. A server must not read
+    /// An unknown value, or more than one value, gives the default priority. A server must not read
     /// the field of callers that it does not trust.
     pub fn read(carrier: &impl Carrier) -> Option<Self> {
         let mut values = carrier.get_all(Self::FIELD);

@@ -8,25 +8,27 @@ use crate::classify::{Failure, Outcome};
 use crate::error::Executed;
 use crate::sync::Toggle;
 
-/// On from the first balancer of the process. Until then, retries and hedges skip all of this.
+/// Turned on when the process creates its first balancer. Until then, retries and hedges do not
+/// track endpoints.
 static IS_NEEDED: Toggle = Toggle::new(false);
 
 thread_local! {
     static TRIED: Cell<Option<TriedEndpoints>> = const { Cell::new(None) };
 }
 
-/// The endpoints of one call, by their ids. Zero is no endpoint.
+/// The endpoints of one call, by their ids. The id zero means no endpoint.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct TriedEndpoints {
-    /// The last four endpoints that the call has left.
+    /// The last four endpoints that further attempts should avoid.
     avoided: [u32; 4],
     /// The endpoint of the attempt that began or ended last.
     latest: u32,
-    /// Each earlier tier has requested a wait.
+    /// The first tier that the next attempt may use. The call has failed over from each earlier
+    /// tier.
     first_tier: u8,
     /// True if the wait that `latest` has requested does not apply to the next attempt.
     skips_wait: bool,
-    /// The status with which `latest` has moved the call to another endpoint, or zero.
+    /// The status from `latest` that caused a failover to another endpoint, or zero.
     moved_by: u16,
 }
 
@@ -51,7 +53,7 @@ impl TriedEndpoints {
         }
     }
 
-    /// Makes this value current. It gets the changes when the guard is dropped.
+    /// Makes a copy of this value current. Changes are written back when the guard is dropped.
     #[inline]
     pub(crate) fn enter(&mut self) -> Option<TriedGuard<'_>> {
         IS_NEEDED.is_on().then(|| TriedGuard {
@@ -69,7 +71,7 @@ impl TriedEndpoints {
         self.avoided.contains(&id)
     }
 
-    /// Returns the earliest endpoint that the call has left.
+    /// Returns the earliest of the avoided endpoints.
     pub(crate) fn first(&self) -> Option<u32> {
         self.avoided.into_iter().rfind(|id| *id != 0)
     }
@@ -78,8 +80,8 @@ impl TriedEndpoints {
         self.first_tier
     }
 
-    /// Records the endpoint of an attempt. After a wait or a `listed` status, the call can go to
-    /// `next_tier`.
+    /// Records the endpoint of an attempt. `next_tier` is set if the call can fail over, after a
+    /// requested wait or a status that `failover_on` lists. `listed` is that status.
     pub(crate) fn record(&mut self, id: u32, next_tier: Option<u8>, listed: Option<u16>) {
         self.moved_by = next_tier.and(listed).unwrap_or(0);
         self.latest = id;
@@ -87,8 +89,9 @@ impl TriedEndpoints {
         self.first_tier = self.first_tier.max(next_tier.unwrap_or(0));
     }
 
-    /// Returns a failure instead of `outcome` if a balancer moves the call. The `status` must be
-    /// the one that the balancer saw: otherwise the attempt has done more than that one call.
+    /// Returns a failure instead of `outcome` if a balancer has requested a failover. `status` must
+    /// match the status that the balancer saw. Otherwise the attempt has done more than that one
+    /// call.
     #[inline]
     pub(crate) fn apply_failover(
         &mut self,
@@ -118,7 +121,7 @@ impl TriedEndpoints {
     }
 }
 
-/// Returns the current [`TriedEndpoints`] to its owner when dropped, also after a panic.
+/// Writes the current [`TriedEndpoints`] back to its owner when dropped, also after a panic.
 pub(crate) struct TriedGuard<'a> {
     owner: &'a mut TriedEndpoints,
     before: Option<TriedEndpoints>,

@@ -1,5 +1,5 @@
-//! One call through a layer that admits calls: it waits for its turn, waits for the inner service,
-//! and runs.
+//! The response future of a layer that admits calls. A call waits for its permit, waits until the
+//! inner service is ready, and then runs.
 
 use std::fmt;
 use std::pin::Pin;
@@ -18,9 +18,10 @@ use crate::time::{self, Instant, Timer};
 use super::DeadlineTimer;
 use super::ready::{NotReady, ready_now};
 
-/// The permit or the payment of an admitted call. It is released on drop.
+/// The resources of an admitted call, such as a bulkhead permit or the units of a rate limit. They
+/// are released on drop.
 pub(crate) trait AdmissionGuard {
-    /// The name of the layer, for the panic of a timer outside a runtime.
+    /// The name of the layer, for the panic message if a timer is created without a tokio runtime.
     const LAYER: &'static str;
 
     type Shared: Metered;
@@ -33,7 +34,7 @@ pub(crate) trait AdmissionGuard {
     /// Called before each poll of the inner future.
     fn resume(&self) {}
 
-    /// Returns the cutoff, if this layer may have to end a running call.
+    /// Returns the deadline timer, if this layer may have to end a running call.
     fn deadline_timer(&mut self) -> Option<&mut DeadlineTimer> {
         None
     }
@@ -44,7 +45,7 @@ pub(crate) trait AdmissionGuard {
     }
 }
 
-/// The claim of a layer that only counts its calls.
+/// The [`AdmissionGuard`] of a layer that only counts its calls.
 pub(crate) struct Counted<T: Metered>(pub(crate) CallGuard<T, ShardedRef<T>>);
 
 impl<T: Metered> AdmissionGuard for Counted<T> {
@@ -62,13 +63,13 @@ impl<T: Metered> AdmissionGuard for Counted<T> {
 pub(crate) enum Admission<S: Service<Req>, Req, C> {
     /// Boxed, because most calls do not wait, and it would enlarge every future.
     Waiting(Option<Box<WaitingCall<S, Req, C>>>),
-    /// The inner future comes first, so that it is dropped before the claim is released.
+    /// The inner future comes first, so that it is dropped before the guard is released.
     Running(#[pin] S::Future, Option<C>),
     Ended(Option<S::Error>),
 }
 
 /// A call that has not reached the inner service. `inner` comes first, so that any capacity that it
-/// reserved is free before the claim is.
+/// reserved is released before the guard.
 pub(crate) struct WaitingCall<S, Req, C> {
     inner: S,
     request: Req,
@@ -120,7 +121,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> Admission<S, Re
         }
     }
 
-    /// Waits for `permit`, and then for `inner`. `permit` must end by the deadline.
+    /// Waits for `permit`, and then for `inner`. `permit` must complete by the deadline.
     #[inline]
     pub(crate) fn later(
         inner: S,
@@ -150,10 +151,10 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> Admission<S, Re
         Self::Waiting(Some(call))
     }
 
-    /// Drives the call. `finish` gets the result of the inner service and the claim, after the call
+    /// Drives the call. `finish` gets the result of the inner service and the guard, after the call
     /// is counted. Everything else is released before the caller sees the result.
     ///
-    /// `classify` finds the responses that a status page counts as failures.
+    /// `classify` decides whether a status page counts a response as a failure.
     #[expect(
         clippy::expect_used,
         reason = "a future is not polled after it was ready"
@@ -219,7 +220,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> WaitingCall<S, 
         })
     }
 
-    /// Returns `Ready(Ok)` once the call has its claim and the inner service is ready.
+    /// Returns `Ready(Ok)` once the call has its permit and the inner service is ready.
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         let (call_guard, timer) = loop {
             match &mut self.waiting_for {
@@ -252,7 +253,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> WaitingCall<S, 
         let WaitingFor::Service(mut guard, _) = self.waiting_for else {
             unreachable!("a call is ready only after its turn")
         };
-        // Declared after the claim, so that a panic drops it first.
+        // Declared after the guard, so that a panic drops it first.
         let mut inner = self.inner;
         // The future may be polled outside the scope in which it was created.
         let _deadline = enter_deadline(self.deadline);

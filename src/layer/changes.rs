@@ -61,7 +61,8 @@ fn settings(config: &dyn Debug) -> Vec<Setting> {
     settings
 }
 
-/// Removes the traces of line breaks from a value, and the words that only Rust needs.
+/// Makes the `{:#?}` text of a value readable on one line. Removes trailing commas and `Some`, and
+/// writes `None` and `Duration::MAX` as words.
 fn plain(value: &str) -> String {
     let value = value
         .trim_end_matches(',')

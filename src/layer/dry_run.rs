@@ -1,4 +1,5 @@
-//! The trial of a layer: the layer decides as usual, and counts the calls that it would reject.
+//! The dry run of a layer (the setting `trial`). The layer decides as usual, but only counts the
+//! calls that it would reject.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -9,15 +10,15 @@ use crate::sync::{Lock, Toggle};
 use crate::telemetry::{Counter, Labels, would_have_rejected};
 use crate::time::{self, Instant};
 
-/// The last minute has twelve slots of five seconds, as the other figures of the status page have.
+/// The last minute has twelve slots of five seconds, like the other stats of the status page.
 const SLOT: Duration = Duration::from_secs(5);
 const SLOTS: usize = 12;
 
-/// Whether a layer is in trial, and the counts of that trial.
+/// Whether a layer is in a dry run, and the counters of that dry run.
 #[derive(Debug)]
 pub(crate) struct DryRun {
     is_on: Toggle,
-    /// Empty until the first trial, because a stack for each key has many layers.
+    /// Empty until the first dry run. This saves memory where each key has its own stack.
     record: OnceLock<Box<Record>>,
 }
 
@@ -29,7 +30,7 @@ struct Record {
     window: Lock<Window>,
 }
 
-/// The calls of a trial in the last minute.
+/// The calls of a dry run in the last minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 pub(crate) struct DryRunCounts {
@@ -45,7 +46,7 @@ impl DryRun {
         }
     }
 
-    /// Registers a counter for each kind of rejection. Call it before the trial is turned on, and
+    /// Registers a counter for each kind of rejection. Call it before the dry run is turned on, and
     /// without a lock, because the recorder is user code.
     pub(crate) fn prepare(&self, labels: &Labels, kinds: &[Kind]) {
         let counter = |kind: &Kind| {
@@ -75,7 +76,7 @@ impl DryRun {
         self.is_on.is_on()
     }
 
-    /// Counts a call that arrives during the trial.
+    /// Counts a call that arrives during the dry run.
     #[cold]
     pub(crate) fn count_call(&self) {
         self.add(DryRunCounts {
@@ -84,7 +85,7 @@ impl DryRun {
         });
     }
 
-    /// Counts and logs that a call passes only because of the trial.
+    /// Counts and logs that a call passes only because of the dry run.
     #[cold]
     pub(crate) fn count_rejection(&self, kind: Kind, key: Option<CallerKey>) {
         self.add(DryRunCounts {
@@ -100,7 +101,7 @@ impl DryRun {
         would_have_rejected(&record.labels, kind, key);
     }
 
-    /// Returns the counts of the last minute, or `None` if the layer is not in trial.
+    /// Returns the counts of the last minute, or `None` if the layer is not in a dry run.
     pub(crate) fn last_minute(&self, now: Instant) -> Option<DryRunCounts> {
         let record = self.record.get().filter(|_| self.is_on())?;
         Some(record.window.lock().sum(record.slot(now)))
@@ -133,7 +134,7 @@ impl DryRunCounts {
 /// The counts of the latest slots.
 #[derive(Debug, Default)]
 struct Window {
-    /// The number of the first of `slots`.
+    /// The number of the time slot that `slots[0]` counts.
     newest: u64,
     /// The newest first.
     slots: [DryRunCounts; SLOTS],
@@ -152,12 +153,12 @@ impl Window {
             .slots
             .into_iter()
             .fold(DryRunCounts::default(), DryRunCounts::plus);
-        // A store can decide a call in a later slot than that of its arrival.
+        // A shared store's decision can fall into a later slot than the call's arrival.
         sum.calls = sum.calls.max(sum.would_reject);
         sum
     }
 
-    /// Forgets the slots that are too old. A thread that is late counts in the newest slot.
+    /// Drops the slots that are too old. A count for an earlier slot goes into the newest slot.
     fn advance(&mut self, slot: u64) {
         for _ in (self.newest..slot).take(SLOTS) {
             self.slots.rotate_right(1);

@@ -1,7 +1,7 @@
-//! The settings that files give to a layer which operators also change by its handle.
+//! Overrides from settings files, for a layer that operators also change through its handle.
 //!
-//! Such a layer can outlive its stacks, and several stacks can share it. So the layer keeps this
-//! record itself, and only a change of one of its tables changes it.
+//! Such a layer can outlive its stacks, and several stacks can share it. So the layer tracks the
+//! overrides itself. A reload changes the layer only if one of its own tables has changed.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +14,10 @@ use super::{LayerControl, Phase, log_change};
 
 #[derive(Debug)]
 pub(crate) struct FileOverrides<C> {
-    /// If tables differ, the one with the lowest reach applies.
+    /// Returns the share that a config sets. If tables differ, the table with the lowest share
+    /// applies.
     share_of: fn(&C) -> Ratio,
-    /// The settings before the first table, and the tables by the names of their stacks.
+    /// The settings from before the first override, and the table of each stack by its name.
     state: Lock<(Option<C>, BTreeMap<String, C>)>,
 }
 
@@ -26,14 +27,15 @@ impl<C: Clone> FileOverrides<C> {
         Self { share_of, state }
     }
 
-    /// Returns the settings of the code, while a table overrides them.
+    /// Returns the settings that the code has set, or `None` if no table overrides them.
     pub(crate) fn code_settings(&self) -> Option<C> {
         self.state.lock().0.clone()
     }
 }
 
-/// Records the table of the stack `name`, which has had these settings `since` then. `None` is no
-/// table. Returns false if the table is unchanged, and then leaves the layer as it is.
+/// Records the table of the stack `name`, and updates the layer. `None` means that the stack has no
+/// table. `since` is the time from which the table has had these values. Returns false, and changes
+/// nothing, if the table is unchanged.
 pub(crate) fn apply_override<H: LayerControl>(
     handle: &H,
     name: &str,

@@ -1,4 +1,4 @@
-//! The handle of a layer: the part that stacks, settings files and the status page work with.
+//! The interface through which stacks, settings files and the status page read and change a layer.
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -15,7 +15,8 @@ pub(crate) type Validate<C> = fn(&C) -> Result<(), ConfigError>;
 
 /// Reads and changes a running layer. The handle of each layer implements it.
 ///
-/// A method that a layer must think about has no default, so that the compiler finds an omission.
+/// A method whose result differs between layers has no default, so that the compiler finds an
+/// omission.
 pub(crate) trait LayerControl {
     type Config: Clone + Debug + PartialEq;
 
@@ -31,11 +32,11 @@ pub(crate) trait LayerControl {
     /// Returns the current settings.
     fn current(&self) -> Self::Config;
 
-    /// Replaces the settings with checked ones, and keeps the state.
+    /// Replaces the settings with validated ones, and keeps the state.
     fn apply(&self, config: Self::Config);
 
     /// Returns true if a new layer can replace this one, which has had no call for `idle`. The
-    /// stack of a key is dropped only if all its layers are at rest.
+    /// stack of a key is dropped only if this is true for all its layers.
     fn is_evictable(&self, idle: Duration, now: Instant) -> bool;
 
     /// Returns true if the next call may have to wait, or may be rejected.
@@ -44,39 +45,44 @@ pub(crate) trait LayerControl {
     /// Returns the layer's row on the status page, or `None` if it has only settings to show.
     fn stats(&self, now: Instant) -> Option<LayerStats>;
 
-    /// Returns the state of the setting `trial`, if the layer has that setting.
+    /// Returns the state of the layer's dry run, if the layer has the setting `trial`.
     fn dry_run(&self) -> Option<&DryRun> {
         None
     }
 
-    /// Checks the ranges that depend on this layer.
+    /// Checks the ranges that depend on this instance of the layer.
     fn check(&self, _config: &Self::Config) -> Result<(), ConfigError> {
         Ok(())
     }
 
-    /// Applies the settings of a table, which has had them `since` then.
+    /// Applies settings from a file. `since` is the time from which their table has had these
+    /// values.
     fn apply_since(&self, config: Self::Config, _since: Instant) {
         self.apply(config);
     }
 
-    /// Returns the record of a layer that only a change of its own table may change.
+    /// Returns the overrides from settings files, if the layer tracks them itself. A reload then
+    /// keeps changes made through the handle, unless that layer's table changed.
     fn file_overrides(&self) -> Option<&FileOverrides<Self::Config>> {
         None
     }
 
-    /// Takes over what the stacks of all keys must agree on. `other` has the same settings.
+    /// Adopts the state of `other` that must be equal in the stacks of all keys, such as the end of
+    /// a chaos experiment. `other` has the same settings.
     fn join(&self, _other: &Self) {}
 
     /// Loads the state of a healthy call into the processor's cache. Only an optimisation.
     fn prefetch(&self) {}
 
-    /// Returns the settings of which the stacks of many keys keep one copy. Only an optimisation.
+    /// Returns the settings, if the stacks of many keys can share one copy of them. Only an
+    /// optimisation.
     fn shareable(&self) -> Option<&Settings<Self::Config>> {
         None
     }
 }
 
-/// The handle of a layer that keeps only its settings between calls. It gets [`LayerControl`].
+/// The handle of a layer that keeps only its settings between calls. A blanket impl provides
+/// [`LayerControl`].
 pub(crate) trait SettingsOnly {
     type Config: Clone + Debug + PartialEq;
 
@@ -196,7 +202,8 @@ macro_rules! handle {
                 $crate::layer::reconfigure(self, config.into(), $crate::layer::Phase::Running)
             }
 
-            /// Returns a function that returns this handle while the layer is in use.
+            /// Returns a function that returns this handle while the layer exists. The function
+            /// does not keep the layer alive.
             pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
                 let shared = <$shared>::downgrade(&self.shared);
                 move || shared.upgrade().map(|shared| Self { shared })

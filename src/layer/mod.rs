@@ -1,4 +1,4 @@
-//! Code that all layers are built from.
+//! Code that the layers share: handles, admission of calls, dry runs and stats.
 
 mod admission;
 mod changes;

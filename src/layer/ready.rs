@@ -1,4 +1,5 @@
-//! Calls a service at once if it is ready, for layers whose own `poll_ready` does not ask it.
+//! Calls a service at once if it is ready, for layers whose own `poll_ready` does not poll the
+//! inner service.
 
 use std::mem;
 use std::task::{Context, Poll, Waker};
@@ -39,8 +40,8 @@ pub(super) enum NotReady<S, E> {
     Pending(S),
 }
 
-/// Makes the check of [`call_if_ready`] without the call. The caller can then build the inner
-/// future in its own, which saves a copy.
+/// Makes the check of [`call_if_ready`] without the call. The caller can then create the inner
+/// future directly inside its own future, which saves a copy.
 #[inline]
 pub(super) fn ready_now<S, Req>(service: &mut S) -> Result<(), NotReady<S, S::Error>>
 where

@@ -1,7 +1,7 @@
-//! The share of one layer in the deadline of its stack.
+//! Lets a layer start or enforce its stack's deadline when no other layer does.
 //!
-//! The types of a stack's services are public, so a stack cannot add a layer that starts or ends
-//! its calls. It gives these duties to the layers that it has.
+//! The types of a stack's services are public, so a stack cannot add a layer for its deadline. It
+//! gives these roles to its existing layers.
 
 use std::fmt::Debug;
 use std::panic::AssertUnwindSafe;
@@ -20,16 +20,16 @@ use crate::value::Name;
 
 /// The setting `deadline.total` of a stack.
 pub(crate) trait TotalTime: Debug + Send + Sync {
-    /// Returns the time of a whole call. [`Duration::MAX`] means no limit.
+    /// Returns the time limit of a whole call. [`Duration::MAX`] means no limit.
     fn total(&self) -> Duration;
 }
 
-/// The work that a layer does for the deadline of its stack.
+/// The roles of one layer in its stack's deadline.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DeadlineRoles {
-    /// No outer layer sets the deadline.
+    /// True if this layer sets the deadline, because no outer layer does.
     pub(crate) starts: bool,
-    /// No inner layer ends a running attempt at the deadline.
+    /// True if this layer ends a running attempt at the deadline, because no inner layer does.
     pub(crate) ends: bool,
 }
 
@@ -67,13 +67,13 @@ impl StackDeadline {
         }
     }
 
-    /// Sets the result of [`start`](Self::start) until the guard is dropped.
+    /// Makes the result of [`start`](Self::start) the current deadline until the guard is dropped.
     #[inline]
     pub(crate) fn enter(&self) -> Option<Entered<Deadline>> {
         enter_deadline(self.start())
     }
 
-    /// Returns the cutoff of a call. It is empty unless this layer has to end the call.
+    /// Returns the deadline timer of a call. It never fires unless this layer has to end the call.
     #[inline]
     pub(crate) fn deadline_timer(
         &self,

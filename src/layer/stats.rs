@@ -8,11 +8,11 @@ use std::fmt::Display;
 pub(crate) struct LayerStats {
     /// The name of the row.
     pub(crate) label: &'static str,
-    /// For people. Plain text, which the page escapes.
+    /// The summary that the HTML page shows. Plain text, which the page escapes.
     pub(crate) text: String,
     /// Further lines of the row, such as one for each endpoint. Plain text too.
     pub(crate) details: Vec<String>,
-    /// For programs. The names are fields of the part in `state.json`.
+    /// The values for `state.json`. The names are the fields of this layer's entry in `parts`.
     pub(crate) values: Vec<(&'static str, Stat)>,
     /// True if there are recent calls.
     pub(crate) has_calls: bool,
@@ -51,7 +51,7 @@ impl LayerStats {
 /// Defines [`Stat`], and the conversion from the type of each variant.
 macro_rules! stat {
     ($($variant:ident($value:ty),)*) => {
-        /// One value for programs.
+        /// One value in `state.json`.
         #[derive(Debug)]
         #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(untagged))]
         pub(crate) enum Stat {

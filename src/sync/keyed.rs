@@ -9,12 +9,13 @@ use std::time::Duration;
 use crate::sync::Lock;
 use crate::time::{self, Instant};
 
-/// Keeps one value for each key, for as long as the value matters.
+/// Keeps one value for each key, up to a capacity.
 ///
-/// - A value that was not used for its [`IDLE_AFTER`](AtRest::IDLE_AFTER) and that is at rest is
-///   dropped when its room is needed. The next use makes it anew, and the caller notices nothing.
+/// - If the table is full, it evicts values that are [`Evictable`] and were not used for
+///   [`IDLE_AFTER`](Evictable::IDLE_AFTER). The next use creates an equivalent value.
 /// - Any other value stays, so a flood of new keys cannot reset the state of known ones.
-/// - Keys without room share one value. A flood of keys then meets only its own limits.
+/// - Keys that do not fit share one value. A flood of keys then exhausts only the limits of that
+///   value.
 #[derive(Debug)]
 pub(crate) struct Keyed<V> {
     entries: Lock<Entries<V>>,
@@ -24,7 +25,7 @@ pub(crate) struct Keyed<V> {
 #[derive(Debug)]
 struct Entries<V> {
     values: HashMap<Arc<str>, Entry<V>>,
-    /// All keys, in the order in which their values are checked.
+    /// All keys, in the order in which their values are checked for eviction.
     order: VecDeque<Arc<str>>,
     capacity: usize,
 }
@@ -45,8 +46,8 @@ pub(crate) trait Evictable {
     fn is_evictable(&self, now: Instant) -> bool;
 }
 
-/// The values that are checked for each key without room. More than one, so that room appears
-/// faster than new keys come.
+/// The number of values that are checked for eviction when a new key finds the table full. More
+/// than one, so that eviction is faster than new keys arrive.
 const EVICTION_CHECKS: usize = 4;
 
 /// The length of the longest host name with a port.
@@ -65,7 +66,7 @@ pub(crate) fn short_key(key: &str) -> Cow<'_, str> {
 }
 
 impl<V: Evictable> Keyed<V> {
-    /// `shared` is for all keys without room.
+    /// Creates an empty table. `shared` is the value of all keys that do not fit.
     pub(crate) fn new(capacity: usize, shared: V) -> Self {
         let entries = Entries {
             values: HashMap::new(),
@@ -81,7 +82,8 @@ impl<V: Evictable> Keyed<V> {
     /// Returns the value of `key`. `make` creates it if there is none. A value stays while its
     /// caller holds it.
     ///
-    /// Returns `None` if there is no room, or if `make` does: use [`shared`](Self::shared) instead.
+    /// Returns `None` if the table is full, or if `make` returns `None`. Then use
+    /// [`shared`](Self::shared).
     pub(crate) fn get(&self, key: &str, make: impl FnOnce() -> Option<V>) -> Option<Arc<V>> {
         let now = time::now();
         // Declared before the locks, and so dropped after them.
@@ -95,7 +97,7 @@ impl<V: Evictable> Keyed<V> {
                 return None;
             }
         }
-        // Other keys need not wait for this.
+        // Created without the lock, so that other keys need not wait.
         let value = Arc::new(make()?);
         let mut entries = self.entries.lock();
         // Another thread may have been faster.
@@ -115,7 +117,7 @@ impl<V: Evictable> Keyed<V> {
         Some(value)
     }
 
-    /// Returns the value of the keys without room.
+    /// Returns the value of the keys that do not fit.
     pub(crate) const fn shared(&self) -> &Arc<V> {
         &self.shared
     }
@@ -136,7 +138,8 @@ impl<V: Evictable> Entries<V> {
         Some(Arc::clone(&entry.value))
     }
 
-    /// Moves a few idle values to `idle` if there is no room.
+    /// Returns true if another key fits. If the table is full, it first evicts a few idle values
+    /// into `idle`.
     fn has_capacity(&mut self, now: Instant, idle: &mut Vec<Entry<V>>) -> bool {
         if self.values.len() < self.capacity {
             return true;

@@ -113,7 +113,8 @@ impl<T> Settings<T> {
         self.0.store(Arc::new(settings));
     }
 
-    /// Uses the memory of `other` if both are equal. Later changes of either stay separate.
+    /// Shares the allocation of `other` if both values are equal. Later changes of either stay
+    /// separate.
     pub(crate) fn share(&self, other: &Self)
     where
         T: PartialEq,
@@ -125,7 +126,8 @@ impl<T> Settings<T> {
     }
 }
 
-/// Whether a layer is on. Reading it takes no locked operation, unlike [`Settings`].
+/// An atomic flag, such as whether a layer is on. Reading it needs no atomic read-modify-write,
+/// unlike [`Settings`].
 ///
 /// Loom does not model it: a call reads it once, and it guards no other data.
 #[derive(Debug)]

@@ -30,7 +30,8 @@ impl<T> ServiceArc<T> {
         }
     }
 
-    /// Loads the memory of [`hold`](Self::hold) into the processor's cache, and returns the value.
+    /// Loads the memory that [`hold`](Self::hold) uses into the processor's cache, and returns the
+    /// value.
     #[inline]
     pub(crate) fn prefetch(&self) -> &T {
         match self {

@@ -48,10 +48,10 @@ thread_local! {
     static IS_UNSHARDED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `make`, and gives all state that it makes one shard, on any number of processors.
+/// Runs `make`. All sharded state that it creates has only one shard, on any number of processors.
 ///
-/// This is for the services of one call and the stack of one key. Their calls share a lock or a
-/// reference count anyway, and each further shard costs a key 3 KB.
+/// This is for services that exist for one call, and for the stack of one key. Their calls share a
+/// lock or a reference count anyway, and each further shard costs 3 KB for each key.
 #[inline]
 pub(crate) fn unsharded<T>(make: impl FnOnce() -> T) -> T {
     struct Restore(bool);
@@ -126,7 +126,8 @@ impl<T> ShardedArc<T> {
         WeakShardedArc(Arc::downgrade(&self.0))
     }
 
-    /// Loads the memory of [`hold`](Self::hold) into the processor's cache, and returns the value.
+    /// Loads the memory that [`hold`](Self::hold) uses into the processor's cache, and returns the
+    /// value.
     pub(crate) fn prefetch(&self) -> &T {
         let shard = own(&self.0.shards);
         black_box((Arc::strong_count(&shard.0), &**shard));

@@ -7,13 +7,14 @@ use super::atomic::{AtomicU64, Ordering};
 
 /// One number that stands for the current [`Settings`](super::Settings) of a layer.
 ///
-/// Reading it saves the two locked operations of `Settings::get` (`.ci/counts.py`). Settings that
-/// need more than one number have no summary, and a call then reads the settings themselves.
+/// Reading it saves the two atomic read-modify-write operations of `Settings::get`
+/// (`.ci/counts.py`). Settings that need more than one number have no summary, and a call then
+/// reads the settings themselves.
 #[derive(Debug)]
 pub(crate) struct Summary {
     /// Zero if there is no summary.
     number: AtomicU64,
-    /// Keeps two changes apart, so that the last settings and the last summary belong together.
+    /// Serializes changes, so that the last settings and the last summary belong together.
     changing: Lock<()>,
 }
 

@@ -19,12 +19,12 @@ pub(crate) enum Cause<'a> {
     Error(&'a (dyn StdError + 'static)),
     /// A response that is a failure, with its HTTP status or gRPC code.
     Response(Option<u16>),
-    /// The name of an error's type. Without a bound, the error itself cannot be printed.
+    /// The name of an error's type. Without a trait bound, the error itself cannot be printed.
     Unreadable(&'static str),
 }
 
 impl<'a> Cause<'a> {
-    /// Returns the cause of a result that `classify` has called a `failure`.
+    /// Returns the cause of a result that `classify` has classified as `failure`.
     pub(crate) fn of<T, E: StackError>(
         result: &'a Result<T, E>,
         failure: Failure,
@@ -51,7 +51,8 @@ impl fmt::Display for Cause<'_> {
     }
 }
 
-/// Returns the source for the rejection of an attempt that was cut off, after one that had failed.
+/// Returns the `source()` for the rejection of a cancelled attempt, if an earlier attempt had
+/// failed.
 ///
 /// It has only the text of `failed`. A caller that found a refused connection in the chain of
 /// sources would conclude that its request has not run.

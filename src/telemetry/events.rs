@@ -23,12 +23,13 @@ mod enabled {
     use crate::error::Kind;
     use crate::telemetry::{Labels, Paths, without_url_secrets};
 
-    /// Logs a change of state at info level: `message` is a fixed sentence, `detail` the particulars.
+    /// Logs a change of state at info level: `message` is a fixed sentence, and `detail` has the
+    /// values.
     ///
     /// Operators read both. So `message` names its subject, and `detail` is never empty. A changed
     /// `message` keeps the old words, because alerts search for them.
     ///
-    /// The detail may hold foreign text. It is a string field, so that text logs quote it.
+    /// The detail may contain untrusted text. It is a string field, so that text logs quote it.
     pub(crate) fn event(labels: &Labels, message: &'static str, detail: fmt::Arguments<'_>) {
         tracing::info!(
             target: "mainstay",
@@ -127,8 +128,8 @@ mod enabled {
         );
     }
 
-    /// Logs at debug level that a layer in trial let a call pass that it would have rejected. The
-    /// key is the hash that `RateKey` prints.
+    /// Logs at debug level that a layer in a dry run admitted a call that it would have rejected.
+    /// The key is the hash that `RateKey` prints.
     pub(crate) fn would_have_rejected(labels: &Labels, kind: Kind, key: Option<CallerKey>) {
         let trace = TraceContext::current().map(|context| context.trace_id());
         tracing::debug!(
@@ -165,8 +166,8 @@ mod enabled {
             future.instrument(self.0)
         }
 
-        /// Starts a child span, for a keyed handler that outlives this call. `trace` is the
-        /// context of the call.
+        /// Starts a child span, for the handler of a request with an idempotency key. The handler
+        /// can outlive this call. `trace` is the context of the call.
         pub(crate) fn for_keyed_handler(&self, trace: Option<&TraceContext>) -> Self {
             let span = tracing::info_span!(
                 target: "mainstay",
@@ -305,8 +306,8 @@ mod tests {
     #[test]
     fn untrusted_text_cannot_start_a_line_in_the_log() {
         let log = TextLog::default();
-        // With only one subscriber, an event that another thread reaches first is disabled for
-        // good.
+        // With only one subscriber, an event that another thread reaches first is disabled
+        // permanently.
         let _second = tracing::Dispatch::new(log.clone());
         let labels = Labels::new("respond", "http\nERROR".into());
         let untrusted = "no such row\nINFO mainstay: circuit closed";

@@ -24,7 +24,7 @@ impl Value {
         self.number.add(by);
     }
 
-    /// Passes a change on to the recorder.
+    /// Forwards a change to the recorder.
     // Ordering: the recorder orders the updates of one series. An increment that follows a `set`
     // therefore sees `was_set`, and a `set` that follows an increment sees its number.
     #[inline]
@@ -62,7 +62,8 @@ fn groups() -> MutexGuard<'static, Option<Groups>> {
     GROUPS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The labels `layer` and `name`, which are the first ones, and `endpoint`.
+/// Returns the key of a [`Group`]: the recorder, the first two labels (`layer` and `name`), and the
+/// label `endpoint`.
 fn group(recorder: Option<usize>, key: &Key) -> (Option<usize>, Vec<Label>) {
     let endpoint = key.labels().filter(|label| label.key() == "endpoint");
     (
@@ -89,7 +90,7 @@ pub(super) fn value(recorder: Option<usize>, key: &Key) -> Arc<Value> {
     value
 }
 
-/// Forgets a series with its last gauge.
+/// Removes the value of a series when its last gauge is dropped.
 pub(super) fn release(recorder: Option<usize>, key: &Key, value: &Arc<Value>) {
     let mut groups = groups();
     let (Some(groups), 1) = (groups.as_mut(), Arc::strong_count(value)) else {
@@ -104,7 +105,8 @@ pub(super) fn release(recorder: Option<usize>, key: &Key, value: &Arc<Value>) {
     }
 }
 
-/// Sets the gauges in the group of `key`. Some of them are rarely updated.
+/// Writes the values of all gauges in the group of `key` to the recorder. A deleted gauge that is
+/// rarely updated would otherwise stay missing.
 pub(super) fn publish(
     address: Option<usize>,
     key: &Key,

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `mainstay_calls_total` | counter | `outcome`: `ok`, `error`, `rejected`, `cancelled` |
 //! | `mainstay_rejections_total` | counter | `kind`: [`Kind::label`](crate::Kind::label) |
-//! | `mainstay_trial_rejections_total` | counter | `kind`; calls that a layer with `trial = true` let pass and would have rejected |
+//! | `mainstay_trial_rejections_total` | counter | `kind`; calls that a layer in a dry run (`trial = true`) would have rejected |
 //! | `mainstay_call_duration_seconds` | histogram | none; only for the outermost layer of a stack, and for names that are [`timed`](crate::Name::timed) |
 //! | `mainstay_keys_without_room_total` | counter | none; only for layers that keep state for each key |
 //!
@@ -15,8 +15,8 @@
 //! Each call is counted once in each layer:
 //!
 //! - `ok` and `error`: the inner service returned. Layers with a [classifier](crate::classify),
-//!   which are retry and breaker, count a response that it calls a failure as `error`. The others
-//!   do not look into the response, so a 500 is `ok` to a timeout.
+//!   which are retry and breaker, count a response that is classified as a failure as `error`. The
+//!   others do not look into the response, so a 500 is `ok` to a timeout.
 //! - `rejected`: the layer ended the call itself.
 //! - `cancelled`: the caller dropped the call.
 //!
@@ -43,8 +43,8 @@
 //! - at level info each change of settings, with the old and the new values in `detail`;
 //! - at level debug each rejection, with `layer`, `name`, `kind` and `trace_id`, and each decision
 //!   not to retry, with `why`;
-//! - at level debug each call that a trial would have rejected, with the fields of a rejection and
-//!   the hash of its `key`;
+//! - at level debug each call that a dry run would have rejected, with the fields of a rejection
+//!   and the hash of its `key`;
 //! - at level debug each retry and hedge, with `attempt`, `cause` and `wait`, and each fallback,
 //!   with `why` and `cause`. Healthy calls are not logged.
 //!
@@ -88,7 +88,7 @@ pub(crate) use secrets::{Paths, without_url_secrets};
 pub(crate) use silent::{Counter, Gauge, Histogram};
 pub(crate) use timing::Start;
 
-/// The keys and values of a series, beside those of its [`Labels`].
+/// The keys and values of a series, in addition to those of its [`Labels`].
 type ExtraLabels<'a> = &'a [(&'static str, &'a str)];
 
 /// The type and the name of a layer: the labels of its metrics and events.
@@ -118,7 +118,8 @@ impl Labels {
         self.gauge_by(metric, text, &[])
     }
 
-    /// Returns the counter that all layers with a bounded number of keys have.
+    /// Returns the counter of calls whose key did not fit into a full table. Each layer with a
+    /// bounded number of keys has it.
     pub(crate) fn keys_without_room(&self) -> Counter {
         let text = "Calls whose key found the table of keys full.";
         self.counter("mainstay_keys_without_room_total", text)

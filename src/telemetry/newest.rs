@@ -1,7 +1,7 @@
 //! The newest handle of a series that was registered again.
 //!
 //! Every update reads the handle, and it is replaced only after an idle time. So each thread keeps
-//! its own reference, and reads it without a locked operation.
+//! its own reference, and reads it without an atomic read-modify-write operation.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,8 +9,8 @@ use std::thread::LocalKey;
 
 use crate::sync::Toggle;
 
-/// A thread's references, by the slot of their series. An outdated one stays until its slot is
-/// used again, so there are never more than the most series that existed at once.
+/// A thread's references, by the slot of their series. An outdated one stays until its slot is used
+/// again, so the cache is never larger than the peak number of series.
 type Cache<T> = RefCell<Vec<Option<Arc<Version<T>>>>>;
 
 /// A handle of the `metrics` crate.
@@ -70,7 +70,8 @@ impl<T: Handle> Newest<T> {
         }
     }
 
-    /// Caches nothing if the thread is ending, or if a recorder has called back into a layer.
+    /// Loads the newest handle, caches it and calls `update`. Caches nothing if the thread is
+    /// ending, or if a recorder has called back into a layer.
     #[cold]
     #[inline(never)]
     fn with_loaded(&self, update: impl Fn(&T)) {

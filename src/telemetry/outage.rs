@@ -13,7 +13,7 @@ use super::{Labels, event, warning};
 /// An outage ends with a success this long after its last failure. So a store that fails every
 /// other request has one outage, and does not flood the log.
 const RECOVERY_TIME: Duration = Duration::from_secs(3);
-/// The most warnings of one outage. The text of an error may differ for each request.
+/// The maximum number of warnings in one outage. The text of an error may differ for each request.
 const CAUSES_MAX: usize = 4;
 /// The longest chain of causes that is logged. An error may name itself as its source.
 const DEPTH_MAX: usize = 16;
@@ -21,7 +21,7 @@ const DEPTH_MAX: usize = 16;
 /// The log of the outages of one store.
 #[derive(Debug)]
 pub(crate) struct OutageLog {
-    /// Is on during an outage, so that healthy calls take no lock.
+    /// On during an outage, so that healthy calls take no lock.
     is_in_outage: Toggle,
     outage: Lock<Option<Outage>>,
 }
@@ -76,7 +76,7 @@ impl OutageLog {
         }
     }
 
-    /// Records a request that the store has answered.
+    /// Records a request that the store has responded to.
     pub(crate) fn succeeded(&self, labels: &Labels) {
         if !self.is_in_outage.is_on() {
             return;

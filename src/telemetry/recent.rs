@@ -26,7 +26,7 @@ pub(crate) enum Reason {
 pub(crate) struct Recent {
     calls: Count,
     durations: [Count; BUCKETS],
-    /// Apart from the other reasons, because a peer can send hundreds of different statuses.
+    /// Separate from the other reasons, because a peer can send hundreds of different statuses.
     responses: Reasons<12>,
     others: Reasons<20>,
 }
@@ -126,7 +126,7 @@ impl<const N: usize> Reasons<N> {
 #[derive(Debug, Default)]
 struct Count(AtomicU32);
 
-// Ordering: Relaxed suffices. A reader that sees half of a call sees the rest later.
+// Ordering: Relaxed suffices. A reader that sees only some of a call's updates sees the rest later.
 impl Count {
     fn add(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);

@@ -27,12 +27,14 @@ struct Series<T> {
     key: Key,
     family: shared::Family,
     register: fn(&dyn Recorder, &Key) -> T,
-    /// `None` if no recorder was installed: there is nothing to return to.
+    /// The address of the recorder. `None` if none was installed: the series is then never
+    /// registered again.
     recorder: Option<usize>,
     first: T,
     /// The newest handle, once the series was registered again.
     newest: OnceLock<Newest<T>>,
-    /// The last update that read the clock, by [`recent_millis`] and by [`elapsed_millis`].
+    /// The time of the last update that read the clock, by [`recent_millis`] and by
+    /// [`elapsed_millis`].
     recent: Number,
     used_millis: Number,
 }
@@ -63,7 +65,8 @@ impl<T: Handle> Series<T> {
     }
 
     /// Returns the handle of a series that was made without a recorder, and is never registered
-    /// again. It must still be updated, because a user's recorder without a size looks like none.
+    /// again. It must still be updated, because a user's zero-sized recorder looks like no
+    /// recorder.
     #[inline]
     fn only_handle(&self) -> Option<&T> {
         self.recorder.is_none().then_some(&self.first)
@@ -92,7 +95,8 @@ impl<T: Handle> Series<T> {
         self.used_millis.set(now);
     }
 
-    /// Keeps the handle if another recorder is current: a test's own, or none.
+    /// Registers the series again. Does nothing if a different recorder is current, such as that of
+    /// a test, or if there is none.
     fn register_again(&self) {
         with_recorder(|recorder| {
             if address(recorder) == self.recorder {
@@ -105,7 +109,8 @@ impl<T: Handle> Series<T> {
     }
 }
 
-/// Identifies a recorder. Only the one that stands for none has no size.
+/// Returns the address that identifies a recorder, or `None` for the no-op recorder, which is
+/// zero-sized.
 fn address(recorder: &dyn Recorder) -> Option<usize> {
     let address = std::ptr::from_ref(recorder).cast::<()>().addr();
     (size_of_val(recorder) > 0).then_some(address)
@@ -150,7 +155,7 @@ impl Histogram {
     }
 }
 
-/// Keeps its value, because a series that was deleted starts again at 0.
+/// A gauge that stores its own value, because a series that was deleted starts again at 0.
 #[derive(Debug)]
 pub(crate) struct Gauge {
     series: Arc<Series<metrics::Gauge>>,
@@ -162,7 +167,7 @@ impl Gauge {
     #[inline]
     pub(crate) fn increment(&self, by: f64) {
         if let Some(handle) = self.series.only_handle() {
-            // Only a new registration would read the value.
+            // `value` is needed only to register the series again, which never happens here.
             return handle.increment(by);
         }
         self.value.add(by);

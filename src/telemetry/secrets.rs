@@ -29,7 +29,8 @@ pub(crate) fn without_url_secrets(text: &str, paths: Paths) -> String {
     public
 }
 
-/// Returns the public part of a URL that starts after its scheme, and its number of words.
+/// Returns the part of a URL that is safe to show, and the number of words that the URL spans.
+/// `words` starts after the URL's scheme.
 fn url(words: &[&str], is_inside_secret: bool, paths: Paths) -> (String, usize) {
     let first = words.first().copied().unwrap_or_default();
     let (user, host) = first.rsplit_once('@').unwrap_or(("", first));
@@ -113,8 +114,8 @@ fn words<'a>(words: impl Iterator<Item = &'a str>) -> String {
 /// assert_eq!(without_secrets(error), "no response from https://chat.example/…");
 /// ```
 pub fn without_secrets(error: impl Display) -> String {
-    // Fields first: with `password=a@b`, the name of the field would pass for the user of a URL.
-    // JSON may escape the slashes of a URL.
+    // Fields first: with `password=a@b`, the name of the field would be mistaken for the user of a
+    // URL. JSON may escape the slashes of a URL.
     let text = first_words(&error.to_string()).replace("\\/", "/");
     let is_name = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-');
     let (mut public, mut rest) = (String::new(), text.as_str());

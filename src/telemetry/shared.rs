@@ -1,5 +1,5 @@
-//! Lets the layers of a family share their series, so that the stacks of many hosts fit into the
-//! processor's caches.
+//! Lets layers with the same `name` label (see `Name::in_family`) share their series, so that the
+//! stacks of many hosts fit into the processor's caches.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -36,12 +36,12 @@ pub(super) fn share<T: Any + Send + Sync>(family: Family, key: &Key, new: Arc<T>
         let new: Weak<T> = Arc::downgrade(&new);
         series.insert(key.clone(), new);
     }
-    // The end of a series takes the lock.
+    // Dropping a series takes this lock, so release it first.
     drop(families);
     known.and_then(|known| known.downcast().ok()).unwrap_or(new)
 }
 
-/// Forgets a series that has no user left.
+/// Removes a series that no layer uses any more.
 pub(super) fn unregister(family: Family, key: &Key) {
     let mut families = families();
     let Some(families) = families.as_mut() else {

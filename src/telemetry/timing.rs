@@ -19,7 +19,8 @@ impl Start {
     pub(super) const UNMEASURED: Self = Self(NonZeroU64::MIN);
 }
 
-/// The readers of a layer's durations. A layer without readers has no `Timing`.
+/// The consumers of a layer's durations: a histogram and a status page. A layer with neither has no
+/// `Timing`.
 #[derive(Debug)]
 pub(super) struct Timing {
     origin: Instant,
@@ -36,7 +37,8 @@ impl Timing {
         }
     }
 
-    /// Returns true if a reader needs this call. Ask once for each call.
+    /// Returns true if this call must be measured. The result may be random, so call it once for
+    /// each call.
     #[inline]
     pub(super) fn needs_duration(&self) -> bool {
         self.recent.get().is_some() || self.durations.get().is_some_and(Durations::selects_call)
@@ -60,7 +62,7 @@ impl Timing {
         let Some(durations) = self.durations.get() else {
             return;
         };
-        // With a status page, all calls are measured, so the sample is drawn here.
+        // With a status page, all calls are measured, so the sample is selected here.
         if self.recent.get().is_none() || durations.selects_call() {
             durations.histogram.record(duration);
             if let Some(sample) = &durations.sample {
@@ -69,7 +71,8 @@ impl Timing {
         }
     }
 
-    /// Returns the present in nanoseconds since one before the origin: at least 2.
+    /// Returns the nanoseconds since the origin, plus 2, so that the result differs from
+    /// [`Start::UNMEASURED`].
     fn now(&self) -> NonZeroU64 {
         let nanos = time::nanos(time::now().saturating_duration_since(self.origin));
         NonZeroU64::MIN.saturating_add(nanos.saturating_add(1))
@@ -108,7 +111,7 @@ impl Durations {
 #[derive(Debug)]
 struct Sample {
     is_busy: Toggle,
-    /// The start of the present second, and the estimated number of its calls.
+    /// The start of the current second, and the estimated number of its calls.
     began_millis: Number,
     calls: Number,
 }
@@ -129,7 +132,8 @@ impl Sample {
         }
     }
 
-    /// Draws at random. A fixed step would always miss one of two stacks that take turns.
+    /// Returns true if the call is in the sample. The choice is random, because every 16th call
+    /// would always miss one of two stacks that alternate.
     #[inline]
     fn selects_call(&self) -> bool {
         if !self.is_busy.is_on() {
@@ -142,8 +146,8 @@ impl Sample {
         random <= u32::MAX / ONE_IN
     }
 
-    /// Counts a call that was drawn. Threads may lose each other's counts, which only delays a
-    /// change.
+    /// Counts a selected call. Threads may lose each other's counts, which only delays a change of
+    /// `is_busy`.
     fn count(&self, now_millis: f64) {
         let was_busy = self.is_busy.is_on();
         let calls = self.calls.get() + if was_busy { ONE_IN.into() } else { 1.0 };
@@ -164,7 +168,7 @@ impl Sample {
 mod tests {
     use super::*;
 
-    /// Returns the number of drawn calls of each of two layers that take turns.
+    /// Returns the number of selected calls for each of two layers that alternate.
     fn selected(
         samples: &[Sample; 2],
         from_second: u32,

@@ -1,11 +1,11 @@
-//! The time since an event, as people read it.
+//! The time since an event, in a readable form.
 
 use std::fmt;
 use std::time::Duration;
 
 use super::Instant;
 
-/// A duration in its largest unit for people, and in seconds for programs.
+/// A duration that is displayed in its largest unit, and serialized in seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Age(pub(crate) Duration);
 

@@ -40,8 +40,8 @@ fn update_recent(now: Instant) {
     NEXT_RECENT.set(after(now, RECENT));
 }
 
-/// Returns the milliseconds since the first call of [`now`], up to this thread's last call. For
-/// telemetry, which must not read the clock for each call.
+/// Returns the milliseconds since the first call of [`now`], as of this thread's last call of it.
+/// For telemetry, which must not read the clock for each call.
 #[inline]
 pub(crate) fn recent_millis() -> f64 {
     RECENT_MILLIS.try_with(Cell::get).unwrap_or_default()
@@ -68,8 +68,8 @@ pub(crate) fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Returns a time limit that a message can carry. If the limit has too many [`nanos`], there is
-/// none: [`Duration::MAX`].
+/// Returns a time limit that a message can carry. A limit whose [`nanos`] saturate becomes
+/// [`Duration::MAX`], which means no limit.
 pub(crate) fn limit(setting: Duration) -> Duration {
     if nanos(setting) < u64::MAX {
         setting

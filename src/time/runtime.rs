@@ -1,12 +1,12 @@
-//! Finds the tokio runtime, and names the layer that needs it if there is none.
+//! Finds the tokio runtime. If there is none, it panics with the name of the layer that needs it.
 
 use std::cell::Cell;
 
 use tokio::runtime::Handle;
 
 thread_local! {
-    /// True once a runtime was found on this thread. Asking tokio changes a reference count that
-    /// all threads share.
+    /// True once a runtime was found on this thread. `Handle::try_current` changes a reference
+    /// count that all threads share.
     static SEEN: Cell<bool> = const { Cell::new(false) };
 }
 

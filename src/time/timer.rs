@@ -81,7 +81,8 @@ impl Timer {
         if time::now() >= at {
             return Poll::Ready(());
         }
-        // The runtime drops its task after this poll. Another executor polls until the instant.
+        // The timer elapsed early, so the runtime has shut down, and drops its own tasks after this
+        // poll. A task of another executor is polled again until the instant.
         cx.waker().wake_by_ref();
         Poll::Pending
     }

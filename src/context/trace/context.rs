@@ -38,7 +38,8 @@ pub struct TraceContext {
     is_root: IsRoot,
 }
 
-/// It is not sent, so it is not compared: a context equals the one that a peer reads.
+/// True for a context that started its trace. The flag is not sent, so equality ignores it: a
+/// context equals the copy that a peer reads.
 #[derive(Clone, Copy, Debug)]
 struct IsRoot(bool);
 
@@ -122,8 +123,8 @@ impl TraceContext {
         }
     }
 
-    /// Reads the context that a peer sent and reports each part. A state is cut to `limit` bytes,
-    /// but never to fewer than 512.
+    /// Reads the context that a peer sent and reports the result for each header. A state is cut to
+    /// `limit` bytes, but never to fewer than 512.
     #[inline]
     pub(crate) fn read<C: Carrier>(carrier: &C, limit: usize) -> Extracted {
         let mut extracted = Extracted::none(ParentFound::Missing);

@@ -66,7 +66,7 @@ fn read<T>(part: impl FnOnce(&Current) -> T) -> Option<T> {
 /// - in tasks that the future spawns
 /// - while other futures are polled on the same thread
 /// - while the future is dropped
-/// - while the body of a response is polled that the future returned
+/// - while the body of the returned response is polled
 ///
 /// After a panic, the previous context is restored. The baggage that was current when the scope was
 /// created is carried along.

@@ -1,4 +1,4 @@
-//! `tracestate`: data that tracing systems add to a trace for their own use further on.
+//! `tracestate`: data that tracing systems add to a trace for their own use in downstream services.
 
 use std::fmt;
 use std::mem;
@@ -9,8 +9,8 @@ use crate::error::ConfigError;
 
 use super::parent::trim;
 
-/// The number of bytes to read before a list is rejected, which bounds the work for a long run of
-/// commas. The longest valid list has 16,447 bytes.
+/// The number of bytes to read before a list is rejected, which bounds the work for a long sequence
+/// of commas. The longest valid list has 16,447 bytes.
 const READ_MAX: usize = 32 * 1024;
 
 /// A valid `tracestate`: at most 32 members, in canonical form.
