@@ -76,41 +76,41 @@ impl ConcurrencyConfig {
 #[derive(Debug, Default)]
 struct InFlightCounts(AtomicU64);
 
-const CALL: u64 = 1 << 32;
-const EXTRA: u64 = 1;
+const ONE_CALL: u64 = 1 << 32;
+const ONE_EXTRA: u64 = 1;
 
 impl InFlightCounts {
-    fn of(word: u64) -> (u64, u64) {
-        (word >> 32, word & (CALL - 1))
+    fn unpack(word: u64) -> (u64, u64) {
+        (word >> 32, word & (ONE_CALL - 1))
     }
 
     fn get(&self) -> (u64, u64) {
-        Self::of(self.0.load(Ordering::Relaxed))
+        Self::unpack(self.0.load(Ordering::Relaxed))
     }
 
     fn enter(&self) {
-        self.0.fetch_add(CALL, Ordering::Relaxed);
+        self.0.fetch_add(ONE_CALL, Ordering::Relaxed);
     }
 
     fn leave(&self) {
-        self.0.fetch_sub(CALL, Ordering::Relaxed);
+        self.0.fetch_sub(ONE_CALL, Ordering::Relaxed);
     }
 
     /// Counts an extra attempt if there are fewer than `bound` returns for the calls in flight.
     /// Returns whether it did.
     #[must_use]
-    fn begin(&self, bound: impl Fn(u64) -> u64) -> bool {
+    fn try_start_extra(&self, bound: impl Fn(u64) -> u64) -> bool {
         let next = |word| {
-            let (calls, extras) = Self::of(word);
-            (extras < bound(calls).min(CALL - 1)).then(|| word.saturating_add(EXTRA))
+            let (calls, extras) = Self::unpack(word);
+            (extras < bound(calls).min(ONE_CALL - 1)).then(|| word.saturating_add(ONE_EXTRA))
         };
         self.0
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next)
             .is_ok()
     }
 
-    fn end(&self) {
-        self.0.fetch_sub(EXTRA, Ordering::Relaxed);
+    fn end_extra(&self) {
+        self.0.fetch_sub(ONE_EXTRA, Ordering::Relaxed);
     }
 }
 
@@ -156,16 +156,18 @@ impl Budget for ConcurrencyBudget {
     fn withdraw(&self, _now: Instant, _failure: Option<Failure>) -> Option<Receipt> {
         let config = &self.config;
         let bound = |calls| config.ratio.of(calls).max(config.minimum.into());
-        self.in_flight.begin(bound).then(|| Receipt::new(0))
+        self.in_flight
+            .try_start_extra(bound)
+            .then(|| Receipt::new(0))
     }
 
     fn refund(&self, _receipt: Receipt) {
-        self.in_flight.end();
+        self.in_flight.end_extra();
     }
 
-    fn settle(&self, paid: Option<Receipt>, _outcome: Outcome) {
-        if paid.is_some() {
-            self.in_flight.end();
+    fn settle(&self, receipt: Option<Receipt>, _outcome: Outcome) {
+        if receipt.is_some() {
+            self.in_flight.end_extra();
         }
     }
 
@@ -184,23 +186,23 @@ mod tests {
     }
 
     #[test]
-    fn a_fifth_of_calls_in_flight_or_three_are_allowed_f1() {
+    fn limit_is_a_fifth_of_calls_in_flight_or_three_f1() {
         for (calls, bound) in [(0, 3), (15, 3), (19, 3), (20, 4), (1000, 200)] {
             let budget = ConcurrencyBudget::default();
             (0..calls).for_each(|_| budget.enter());
-            let paid = (0..2000).filter(|_| withdraw(&budget)).count();
-            assert_eq!(paid, bound, "{calls} calls");
+            let allowed = (0..2000).filter(|_| withdraw(&budget)).count();
+            assert_eq!(allowed, bound, "{calls} calls");
             assert_eq!((budget.calls(), budget.extras()), (calls, bound as u64));
         }
     }
 
     #[test]
-    fn ended_attempts_make_room_and_ended_calls_take_it() {
+    fn ended_retry_frees_capacity_and_ended_call_lowers_it() {
         let budget = ConcurrencyBudget::default();
         (0..20).for_each(|_| budget.enter());
         while withdraw(&budget) {}
         budget.settle(None, Outcome::Success);
-        assert!(!withdraw(&budget), "a first attempt takes no room");
+        assert!(!withdraw(&budget), "a first attempt uses no capacity");
         budget.settle(Some(Receipt::new(0)), Outcome::Ignored);
         assert!(withdraw(&budget) && !withdraw(&budget));
         budget.refund(Receipt::new(0));

@@ -86,20 +86,20 @@ fn loom_last_allowed_attempt_is_granted_once() {
             let budget = Arc::clone(&budget);
             thread::spawn(move || budget.withdraw(now, None).is_some())
         });
-        let paid = join(threads).into_iter().filter(|paid| *paid).count();
-        assert_eq!(paid, 1);
+        let allowed = join(threads).into_iter().filter(|allowed| *allowed).count();
+        assert_eq!(allowed, 1);
     });
 }
 
 #[test]
 fn loom_concurrent_calls_are_all_counted() {
     // Both threads with their own counter, then one of them, then none.
-    for own in [4, 1, 0] {
+    for per_thread in [4, 1, 0] {
         loom::model(move || {
-            let entered = Arc::new(EnteredCalls::with_own(own));
-            let twin = Arc::clone(&entered);
+            let entered = Arc::new(EnteredCalls::with_per_thread(per_thread));
+            let clone = Arc::clone(&entered);
             let other = thread::spawn(move || {
-                (0..2).for_each(|_| assert!(!twin.count()));
+                (0..2).for_each(|_| assert!(!clone.count()));
             });
             assert!(!entered.count());
             assert!((1..=3).contains(&entered.total()));

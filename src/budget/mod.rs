@@ -73,7 +73,7 @@ pub trait Budget: fmt::Debug + Send + Sync + 'static {
 
     /// Reports the outcome of an attempt: [`Outcome::Ignored`] if it was dropped. `paid` is the
     /// receipt of an extra attempt, and `None` for a first attempt.
-    fn settle(&self, _paid: Option<Receipt>, _outcome: Outcome) {}
+    fn settle(&self, _receipt: Option<Receipt>, _outcome: Outcome) {}
 
     /// Reports the end of a call, however it ended.
     fn leave(&self) {}
@@ -112,8 +112,8 @@ impl<B: Budget + ?Sized> Budget for Arc<B> {
         (**self).refund(receipt);
     }
 
-    fn settle(&self, paid: Option<Receipt>, outcome: Outcome) {
-        (**self).settle(paid, outcome);
+    fn settle(&self, receipt: Option<Receipt>, outcome: Outcome) {
+        (**self).settle(receipt, outcome);
     }
 
     fn leave(&self) {

@@ -72,7 +72,7 @@ impl ThrottleBudgetConfig {
     }
 }
 
-const TOKEN: u64 = 1_000_000;
+const MILLIONTHS_PER_TOKEN: u64 = 1_000_000;
 
 impl ThrottleBudget {
     /// Creates a full bucket with these settings.
@@ -86,18 +86,23 @@ impl ThrottleBudget {
 
     fn full(config: ThrottleBudgetConfig) -> Self {
         Self {
-            millionths: TokenBucket::full(TOKEN.saturating_mul(config.tokens_max.into())),
+            millionths: TokenBucket::full(
+                MILLIONTHS_PER_TOKEN.saturating_mul(config.tokens_max.into()),
+            ),
             config,
         }
     }
 
     /// Returns the number of whole tokens left.
     pub fn balance(&self) -> u64 {
-        self.millionths.left().checked_div(TOKEN).unwrap_or(0)
+        self.millionths
+            .left()
+            .checked_div(MILLIONTHS_PER_TOKEN)
+            .unwrap_or(0)
     }
 
     fn allows_retry(&self) -> bool {
-        let most = TOKEN.saturating_mul(self.config.tokens_max.into());
+        let most = MILLIONTHS_PER_TOKEN.saturating_mul(self.config.tokens_max.into());
         self.millionths.left().saturating_mul(2) > most
     }
 }
@@ -117,7 +122,7 @@ impl Budget for ThrottleBudget {
 
     fn refund(&self, _receipt: Receipt) {}
 
-    fn settle(&self, _paid: Option<Receipt>, outcome: Outcome) {
+    fn settle(&self, _receipt: Option<Receipt>, outcome: Outcome) {
         match outcome {
             Outcome::Success => {
                 self.millionths
@@ -126,7 +131,7 @@ impl Budget for ThrottleBudget {
             Outcome::Failure(failure)
                 if failure.is_transient() || failure.requested_pushback() == Pushback::Never =>
             {
-                self.millionths.drain(TOKEN);
+                self.millionths.drain(MILLIONTHS_PER_TOKEN);
             }
             Outcome::Failure(_) | Outcome::Ignored => {}
         }
@@ -138,7 +143,7 @@ mod tests {
     use super::*;
     use crate::time;
 
-    fn fails(budget: &ThrottleBudget) -> bool {
+    fn is_retried_after_failure(budget: &ThrottleBudget) -> bool {
         budget.settle(None, Outcome::Failure(Failure::transient()));
         budget.withdraw(time::now(), None).is_some()
     }
@@ -146,7 +151,7 @@ mod tests {
     #[test]
     fn fifth_consecutive_failure_is_not_retried() {
         let budget = ThrottleBudget::default();
-        let retried: Vec<bool> = (0..6).map(|_| fails(&budget)).collect();
+        let retried: Vec<bool> = (0..6).map(|_| is_retried_after_failure(&budget)).collect();
         assert_eq!(retried, [true, true, true, true, false, false]);
         budget.settle(None, Outcome::Failure(Failure::permanent()));
         budget.settle(None, Outcome::Ignored);
@@ -170,13 +175,13 @@ mod tests {
         let budget = ThrottleBudget::default();
         for call in 0..1000 {
             (0..9).for_each(|_| budget.settle(None, Outcome::Success));
-            let retried = fails(&budget);
+            let retried = is_retried_after_failure(&budget);
             assert_eq!(retried, call < 40, "call {call}");
         }
     }
 
     #[test]
-    fn settings_out_of_range_are_rejected_by_name() {
+    fn value_out_of_range_is_an_error_naming_the_setting() {
         let config = ThrottleBudgetConfig::default();
         let field = |config| ThrottleBudget::new(config).unwrap_err().field();
         assert_eq!(field(config.clone().tokens_max(0)), "tokens_max");

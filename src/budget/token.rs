@@ -109,23 +109,23 @@ impl Budget for TokenBudget {
     fn enter(&self) {}
 
     fn withdraw(&self, _now: Instant, failure: Option<Failure>) -> Option<Receipt> {
-        let price = if failure.is_some_and(Failure::is_overload) {
+        let cost = if failure.is_some_and(Failure::is_overload) {
             self.config.cost_overload
         } else {
             self.config.cost
         };
-        let price = price.into();
-        self.tokens.take(price).then(|| Receipt::new(price))
+        let cost = cost.into();
+        self.tokens.take(cost).then(|| Receipt::new(cost))
     }
 
     fn refund(&self, receipt: Receipt) {
         self.tokens.put(receipt.note());
     }
 
-    fn settle(&self, paid: Option<Receipt>, outcome: Outcome) {
+    fn settle(&self, receipt: Option<Receipt>, outcome: Outcome) {
         if outcome == Outcome::Success {
-            let back = paid.map_or(self.config.reward.into(), Receipt::note);
-            self.tokens.put(back);
+            let returned = receipt.map_or(self.config.reward.into(), Receipt::note);
+            self.tokens.put(returned);
         }
     }
 }
@@ -143,10 +143,10 @@ mod tests {
     fn full_bucket_allows_35_retries_or_100_after_overload() {
         for (failure, retries) in [(Failure::transient(), 35), (Failure::overload(), 100)] {
             let budget = TokenBudget::default();
-            let paid = (0..1000)
+            let allowed = (0..1000)
                 .filter(|_| withdraw(&budget, failure).is_some())
                 .count();
-            assert_eq!(paid, retries);
+            assert_eq!(allowed, retries);
         }
     }
 
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_costs_are_rejected_by_name() {
+    fn zero_cost_is_an_error_naming_the_setting() {
         let config = TokenConfig::default();
         let field = |config| TokenBudget::new(config).unwrap_err().field();
         assert_eq!(field(config.clone().cost(0)), "cost");

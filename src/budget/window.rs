@@ -36,7 +36,7 @@ pub(super) struct Window {
     calls: u64,
     spent: u64,
     /// When the reserve will be full, in nanoseconds since `created`.
-    reserve_full: u64,
+    reserve_full_at: u64,
     created: Instant,
 }
 
@@ -56,7 +56,7 @@ impl Window {
             slots: [Slot::default(); RETRY_SLOTS],
             calls: 0,
             spent: 0,
-            reserve_full: 0,
+            reserve_full_at: 0,
             created: now,
         }
     }
@@ -82,8 +82,8 @@ impl Window {
             if self.reserve_left(now, after_pushback) == 0 {
                 return None;
             }
-            self.reserve_full = self
-                .reserve_full
+            self.reserve_full_at = self
+                .reserve_full_at
                 .max(self.age(now))
                 .saturating_add(self.refill_interval());
         }
@@ -94,7 +94,7 @@ impl Window {
     /// come back may use all of it. Other calls may use a fifth, because many of them come when the
     /// service fails.
     fn reserve_left(&self, now: Instant, after_pushback: bool) -> u64 {
-        let used = self.reserve_full.saturating_sub(self.age(now));
+        let used = self.reserve_full_at.saturating_sub(self.age(now));
         let used = used.div_ceil(self.refill_interval().max(1));
         match self.config.floor {
             0 => 0,
@@ -181,12 +181,12 @@ impl Window {
         for step in 1..=steps.min(RETRY_SLOTS as u64) {
             let slot = self.current.saturating_add(step);
             // Calls stop counting after their tenth slot; extra attempts stop after their eleventh.
-            if let Some(aged) = slot.checked_sub(CALL_SLOTS) {
-                let calls = std::mem::take(&mut self.slot_mut(aged).calls);
+            if let Some(oldest) = slot.checked_sub(CALL_SLOTS) {
+                let calls = std::mem::take(&mut self.slot_mut(oldest).calls);
                 self.calls = self.calls.saturating_sub(calls);
             }
-            let forgotten = std::mem::take(self.slot_mut(slot));
-            self.spent = self.spent.saturating_sub(forgotten.spent);
+            let expired = std::mem::take(self.slot_mut(slot));
+            self.spent = self.spent.saturating_sub(expired.spent);
         }
         self.current = self.current.max(to);
     }

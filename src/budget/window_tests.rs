@@ -16,7 +16,7 @@ fn config(percent: u8, floor: u32) -> WindowedConfig {
         .reserve(0)
 }
 
-fn spend(window: &mut Window) -> u64 {
+fn withdraw_all(window: &mut Window) -> u64 {
     let mut count = 0;
     while window.withdraw(time::now(), false).is_some() {
         count += 1;
@@ -35,14 +35,14 @@ fn calls_count_for_ten_slots_and_retries_for_eleven_w1() {
     }
     for (after, balance) in [(0, 0), (10, 0), (11, 100)] {
         let mut window = Window::new(config(0, 10), start);
-        assert_eq!(spend(&mut window), 100);
+        assert_eq!(withdraw_all(&mut window), 100);
         window.update(0, start + after * SECOND);
         assert_eq!(window.allowance(), balance, "after {after} s");
     }
 }
 
 #[test]
-fn calls_are_dated_by_the_clock_reading_before_them_w1() {
+fn calls_get_the_time_of_the_previous_clock_reading_w1() {
     let start = time::now();
     let mut window = Window::new(config(100, 0), start);
     window.update(7, start + 9 * SECOND); // entered at some time after the start
@@ -71,7 +71,7 @@ fn refund_applies_only_to_its_own_slot_w2() {
     window.refund(slot);
     assert_eq!(window.allowance(), 10, "already refunded");
     window.update(0, start + 11 * SECOND);
-    assert_eq!(spend(&mut window), 10);
+    assert_eq!(withdraw_all(&mut window), 10);
     window.refund(slot);
     assert_eq!(window.allowance(), 0, "its slot has been reused");
     window.refund(u64::MAX);
@@ -83,7 +83,7 @@ fn update_after_a_century_idle_is_bounded_w3() {
     let start = time::now();
     let mut window = Window::new(config(20, 10), start);
     window.update(1000, start);
-    spend(&mut window);
+    withdraw_all(&mut window);
     let years = Duration::from_secs(100 * 365 * 24 * 3600);
     let shortest = config(20, 10).window(Duration::from_millis(1));
     window.reconfigure(shortest, start);
@@ -114,8 +114,8 @@ struct Model {
 }
 
 impl Model {
-    fn spent_within(&self, stretch: Duration, now: Instant) -> u64 {
-        let from = now.checked_sub(stretch);
+    fn spent_within(&self, period: Duration, now: Instant) -> u64 {
+        let from = now.checked_sub(period);
         let inside = |at: &&Instant| from.is_none_or(|from| **at > from);
         self.spent.iter().filter(inside).count() as u64
     }
@@ -123,12 +123,12 @@ impl Model {
     /// Sums the calls whose time, as returned by `date`, is in the period up to now.
     fn calls_within(
         &self,
-        stretch: Duration,
+        period: Duration,
         now: Instant,
-        date: impl Fn(&(Instant, Instant, u64)) -> Instant,
+        time_of: impl Fn(&(Instant, Instant, u64)) -> Instant,
     ) -> u64 {
-        let from = now.checked_sub(stretch);
-        let inside = |call: &&_| from.is_none_or(|from| date(call) > from);
+        let from = now.checked_sub(period);
+        let inside = |call: &&_| from.is_none_or(|from| time_of(call) > from);
         self.calls.iter().filter(inside).map(|call| call.2).sum()
     }
 
@@ -219,8 +219,8 @@ fn run(seed: u64) {
             4 if !receipts.is_empty() => {
                 let (slot, at) = receipts.swap_remove(below(&rng, receipts.len()));
                 window.refund(slot);
-                let paid = model.spent.iter().position(|paid| *paid == at);
-                model.spent.remove(paid.unwrap());
+                let spent = model.spent.iter().position(|spent| *spent == at);
+                model.spent.remove(spent.unwrap());
             }
             5 if rng.bits() % 4 == 0 => {
                 let next = any_config(&rng);

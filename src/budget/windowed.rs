@@ -187,20 +187,20 @@ impl Budget for WindowedBudget {
 /// incrementing it needs no locked instruction. Later threads share counters.
 #[derive(Debug)]
 pub(super) struct EnteredCalls {
-    own: Box<[Padded<AtomicU64>]>,
+    per_thread: Box<[Padded<AtomicU64>]>,
     shared: Sharded<AtomicU64>,
 }
 
 impl Default for EnteredCalls {
     fn default() -> Self {
-        Self::with_own(if is_unsharded() { 0 } else { 16 })
+        Self::with_per_thread(if is_unsharded() { 0 } else { 16 })
     }
 }
 
 impl EnteredCalls {
-    pub(super) fn with_own(threads: usize) -> Self {
+    pub(super) fn with_per_thread(threads: usize) -> Self {
         Self {
-            own: (0..threads).map(|_| Padded::default()).collect(),
+            per_thread: (0..threads).map(|_| Padded::default()).collect(),
             shared: Sharded::new(AtomicU64::default),
         }
     }
@@ -212,7 +212,7 @@ impl EnteredCalls {
         // Ordering: Relaxed suffices throughout. The counters are only summed, and only their
         // growth matters. A thread that loads its own counter reads the value that it stored
         // itself.
-        let before = match self.own.get(thread_number()) {
+        let before = match self.per_thread.get(thread_number()) {
             Some(Padded(count)) => {
                 let before = count.load(Ordering::Relaxed);
                 count.store(before.wrapping_add(1), Ordering::Relaxed);
@@ -226,8 +226,8 @@ impl EnteredCalls {
     /// Returns the total. It may miss concurrent calls; the next reading counts them, and dates
     /// them later than they were.
     pub(super) fn total(&self) -> u64 {
-        let own = self.own.iter().map(|own| &own.0);
-        own.chain(self.shared.iter()).fold(0, |sum, count| {
+        let per_thread = self.per_thread.iter().map(|padded| &padded.0);
+        per_thread.chain(self.shared.iter()).fold(0, |sum, count| {
             // Ordering: Relaxed suffices, as in `count`.
             sum.saturating_add(count.load(Ordering::Relaxed))
         })
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn calls_are_dated_even_if_none_fails() {
+    async fn old_calls_expire_even_if_no_call_fails() {
         let budget = budget(100, 0);
         for _ in 0..20 {
             (0..64).for_each(|_| budget.enter());
@@ -292,21 +292,25 @@ mod tests {
     fn reserve_adds_retries_and_refills() {
         let config = WindowedConfig::default().ratio(Ratio::ZERO).floor(1);
         let budget = WindowedBudget::new(config.reserve(50)).unwrap();
-        let asked = Failure::overload().with_pushback(Pushback::After(Duration::from_secs(1)));
+        let pushback = Failure::overload().with_pushback(Pushback::After(Duration::from_secs(1)));
         let start = time::now();
-        let pays = |after, failure| {
+        let count_allowed = |after, failure| {
             let at = start + Duration::from_secs(after);
-            let paid = |_: &u32| budget.withdraw(at, failure).is_some();
-            (0..1000).filter(paid).count()
+            let allowed = |_: &u32| budget.withdraw(at, failure).is_some();
+            (0..1000).filter(allowed).count()
         };
         assert_eq!(
-            pays(0, None),
+            count_allowed(0, None),
             10 + 10,
             "the floor, and a fifth of the reserve"
         );
-        assert_eq!(pays(0, Some(asked)), 40, "the rest of it");
-        assert_eq!(pays(2, Some(asked)), 2, "refills at one a second");
-        assert_eq!(pays(2, None), 0);
+        assert_eq!(count_allowed(0, Some(pushback)), 40, "the rest of it");
+        assert_eq!(
+            count_allowed(2, Some(pushback)),
+            2,
+            "refills at one a second"
+        );
+        assert_eq!(count_allowed(2, None), 0);
     }
 
     #[test]
@@ -321,8 +325,8 @@ mod tests {
     #[test]
     fn concurrent_threads_do_not_exceed_the_budget() {
         let budget = budget(20, 1);
-        let paid: usize = std::thread::scope(|scope| {
-            let spenders: Vec<_> = (0..8)
+        let allowed: usize = std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..8)
                 .map(|_| {
                     scope.spawn(|| {
                         let spend = |_: &usize| {
@@ -333,15 +337,15 @@ mod tests {
                     })
                 })
                 .collect();
-            spenders.into_iter().map(|each| each.join().unwrap()).sum()
+            threads.into_iter().map(|each| each.join().unwrap()).sum()
         });
-        assert!(paid <= 1600 + 10, "{paid}");
+        assert!(allowed <= 1600 + 10, "{allowed}");
     }
 
     #[test]
-    fn too_short_window_is_rejected_by_name() {
-        let wrong = WindowedConfig::default().window(Duration::from_micros(999));
-        let error = WindowedBudget::new(wrong).unwrap_err().to_string();
+    fn too_short_window_is_an_error_naming_the_setting() {
+        let invalid = WindowedConfig::default().window(Duration::from_micros(999));
+        let error = WindowedBudget::new(invalid).unwrap_err().to_string();
         assert_eq!(error, "window is 999µs, but must be at least 1ms");
         let longest = WindowedConfig::default().window(Duration::MAX);
         let budget = WindowedBudget::new(longest.floor(u32::MAX)).unwrap();
@@ -350,14 +354,18 @@ mod tests {
 
     #[test]
     fn all_threads_are_counted_and_every_64th_call_reads_clock() {
-        for own in [0, 1, 16, 4096] {
-            let entered = &EnteredCalls::with_own(own);
+        for per_thread in [0, 1, 16, 4096] {
+            let entered = &EnteredCalls::with_per_thread(per_thread);
             let count = || (0..640).filter(|_| entered.count()).count();
-            let looks: usize = std::thread::scope(|scope| {
+            let clock_reads: usize = std::thread::scope(|scope| {
                 let threads: Vec<_> = (0..40).map(|_| scope.spawn(count)).collect();
                 threads.into_iter().map(|each| each.join().unwrap()).sum()
             });
-            assert_eq!((entered.total(), looks), (40 * 640, 400), "{own}");
+            assert_eq!(
+                (entered.total(), clock_reads),
+                (40 * 640, 400),
+                "{per_thread}"
+            );
         }
     }
 }
