@@ -13,7 +13,7 @@ use super::{Jitter, RetryConfig};
 
 /// Draws the backoff before retry number `retry`, counted from 0. `previous` is the last backoff,
 /// or zero for the first retry.
-pub(super) fn draw(
+pub(super) fn with_jitter(
     config: &RetryConfig,
     retry: u32,
     overload: bool,
@@ -32,11 +32,11 @@ pub(super) fn draw(
         Jitter::Full => rng.duration(Duration::ZERO..=grown()),
         Jitter::Equal => {
             let most = grown();
-            rng.duration(part(most, 2)..=most)
+            rng.duration(divide(most, 2)..=most)
         }
         Jitter::Decorrelated => {
             // If the base were near the limit, there would be no range to draw from.
-            let least = base.min(part(max, 3));
+            let least = base.min(divide(max, 3));
             let most = previous.max(least).saturating_mul(3).min(max);
             rng.duration(least..=most)
         }
@@ -45,15 +45,15 @@ pub(super) fn draw(
 
 /// Draws the time to add to the wait that the service `asked` for. All callers that it rejected
 /// together were asked to wait for the same time.
-pub(super) fn spread(config: &RetryConfig, asked: Duration, rng: &Rng) -> Duration {
+pub(super) fn pushback_jitter(config: &RetryConfig, requested: Duration, rng: &Rng) -> Duration {
     match *config.jitter {
         Jitter::None => Duration::ZERO,
-        _ => rng.duration(Duration::ZERO..=asked.min(*config.base_overload)),
+        _ => rng.duration(Duration::ZERO..=requested.min(*config.base_overload)),
     }
 }
 
-pub(super) fn part(whole: Duration, of: u32) -> Duration {
-    whole.checked_div(of).unwrap_or(Duration::ZERO)
+pub(super) fn divide(duration: Duration, divisor: u32) -> Duration {
+    duration.checked_div(divisor).unwrap_or(Duration::ZERO)
 }
 
 #[cfg(test)]
@@ -69,35 +69,35 @@ mod tests {
         Jitter::None,
     ];
 
-    fn exact(config: &RetryConfig, retry: u32) -> Duration {
+    fn without_jitter(config: &RetryConfig, retry: u32) -> Duration {
         let config = config.clone().jitter(Jitter::None);
-        draw(&config, retry, false, Duration::ZERO, &Rng::thread())
+        with_jitter(&config, retry, false, Duration::ZERO, &Rng::thread())
     }
 
-    fn draws(config: &RetryConfig, retry: u32, count: usize) -> Vec<Duration> {
+    fn sample_waits(config: &RetryConfig, retry: u32, count: usize) -> Vec<Duration> {
         let rng = Rng::seeded(11);
         (0..count)
-            .map(|_| draw(config, retry, false, Duration::ZERO, &rng))
+            .map(|_| with_jitter(config, retry, false, Duration::ZERO, &rng))
             .collect()
     }
 
     #[test]
     fn waits_double_from_base_up_to_max_delay_b1() {
         let config = RetryConfig::default();
-        assert_eq!(exact(&config, 0), 50 * MS);
-        assert_eq!(exact(&config, 1), 100 * MS);
-        assert_eq!(exact(&config, 8), 12_800 * MS);
+        assert_eq!(without_jitter(&config, 0), 50 * MS);
+        assert_eq!(without_jitter(&config, 1), 100 * MS);
+        assert_eq!(without_jitter(&config, 8), 12_800 * MS);
         for retry in [9, 63, 64, 65, 1024, u32::MAX] {
-            assert_eq!(exact(&config, retry), 20 * SECOND, "retry {retry}");
+            assert_eq!(without_jitter(&config, retry), 20 * SECOND, "retry {retry}");
         }
         let steady = config.factor(1);
-        assert_eq!(exact(&steady, u32::MAX), 50 * MS);
+        assert_eq!(without_jitter(&steady, u32::MAX), 50 * MS);
     }
 
     #[test]
     fn overload_uses_its_own_base() {
         let config = RetryConfig::default().jitter(Jitter::None);
-        let wait = draw(&config, 1, true, Duration::ZERO, &Rng::thread());
+        let wait = with_jitter(&config, 1, true, Duration::ZERO, &Rng::thread());
         assert_eq!(wait, 2 * SECOND);
     }
 
@@ -113,7 +113,7 @@ mod tests {
                         .max_delay(max);
                     for retry in [0, 1, 31, 64, u32::MAX] {
                         for previous in [Duration::ZERO, MS, Duration::MAX] {
-                            let wait = draw(&config, retry, false, previous, &Rng::thread());
+                            let wait = with_jitter(&config, retry, false, previous, &Rng::thread());
                             assert!(wait <= max, "{config:?} {retry} {previous:?}: {wait:?}");
                         }
                     }
@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn full_jitter_is_uniform_over_its_range_b2() {
         let config = RetryConfig::default().base_delay(SECOND);
-        let waits = draws(&config, 0, 20_000);
+        let waits = sample_waits(&config, 0, 20_000);
         let mut tenths = [0_usize; 10];
         for wait in &waits {
             let tenth = usize::try_from(wait.as_nanos() * 10 / (SECOND.as_nanos() + 1)).unwrap();
@@ -139,7 +139,7 @@ mod tests {
     fn waits_are_not_truncated_to_whole_units_b2() {
         for jitter in [Jitter::Full, Jitter::Equal, Jitter::Decorrelated] {
             let config = RetryConfig::default().base_delay(SECOND).jitter(jitter);
-            let mut waits = draws(&config, 1, 2000);
+            let mut waits = sample_waits(&config, 1, 2000);
             waits.sort_unstable();
             waits.dedup();
             assert!(waits.len() > 1990, "{jitter:?}: {}", waits.len());
@@ -155,14 +155,14 @@ mod tests {
             let rng = Rng::seeded(5);
             let config = config.clone().jitter(jitter);
             let at_bound = (0..2000)
-                .filter(|_| draw(&config, 40, false, 4 * SECOND, &rng) == 4 * SECOND)
+                .filter(|_| with_jitter(&config, 40, false, 4 * SECOND, &rng) == 4 * SECOND)
                 .count();
             assert!(at_bound < 5, "{jitter:?}: {at_bound}");
         }
-        let only_bound = config.base_delay(9 * SECOND).jitter(Jitter::Decorrelated);
+        let base_above_max = config.base_delay(9 * SECOND).jitter(Jitter::Decorrelated);
         let rng = Rng::seeded(5);
         let mut waits: Vec<_> = (0..100)
-            .map(|_| draw(&only_bound, 0, false, Duration::ZERO, &rng))
+            .map(|_| with_jitter(&base_above_max, 0, false, Duration::ZERO, &rng))
             .collect();
         waits.sort_unstable();
         waits.dedup();
@@ -177,11 +177,11 @@ mod tests {
             .jitter(Jitter::Equal);
         let decorrelated = equal.clone().jitter(Jitter::Decorrelated);
         for _ in 0..1000 {
-            let wait = draw(&equal, 2, false, Duration::ZERO, &rng);
+            let wait = with_jitter(&equal, 2, false, Duration::ZERO, &rng);
             assert!((2 * SECOND..=4 * SECOND).contains(&wait), "{wait:?}");
-            let first = draw(&decorrelated, 0, false, Duration::ZERO, &rng);
+            let first = with_jitter(&decorrelated, 0, false, Duration::ZERO, &rng);
             assert!((SECOND..=3 * SECOND).contains(&first), "{first:?}");
-            let second = draw(&decorrelated, 1, false, first, &rng);
+            let second = with_jitter(&decorrelated, 1, false, first, &rng);
             assert!((SECOND..=first * 3).contains(&second), "{second:?}");
         }
     }

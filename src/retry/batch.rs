@@ -24,7 +24,7 @@ use super::policy::RetryState;
 
 /// The consecutive failed first attempts that are an outage. Each may be a lost POST, and a wrong
 /// verdict costs only time. So a job needs far less evidence than a breaker.
-const OUTAGE_AFTER: u32 = 10;
+const FAILURES_FOR_OUTAGE: u32 = 10;
 
 /// The longest delay in an outage, for each other call that waits. The mean delay is half of it, so
 /// all calls together send one attempt in 5 s.
@@ -43,24 +43,24 @@ const UNAVAILABLE: u16 = 14;
 /// The steps that batch mode adds to a call. Outside batch mode, they do nothing.
 pub(super) struct BatchMode<'a, S> {
     /// `None` outside batch mode.
-    job: Option<&'a mut Job>,
+    batch_call: Option<&'a mut BatchCall>,
     layer: &'a Shared<S>,
 }
 
 /// The state of one call of a job.
 #[derive(Debug, Default)]
-pub(super) struct Job {
+pub(super) struct BatchCall {
     /// The number of checks since the last attempt that ran.
     checks: u8,
     /// True if the call counts toward `max_waiting`.
     is_waiting: bool,
     /// `Some` if the call is not retried, and waits only to pause its worker.
-    ends_with: Option<Stop>,
+    pending_stop: Option<Stop>,
 }
 
 /// State that the calls of one layer share.
 #[derive(Debug)]
-pub(super) struct Waiters {
+pub(super) struct BatchState {
     /// Lets a healthy call skip the lock. It changes only under the lock.
     has_failures: Toggle,
     counts: Lock<Counts>,
@@ -76,9 +76,9 @@ struct Counts {
 
 impl<'a, S> BatchMode<'a, S> {
     #[inline]
-    pub(super) const fn new(job: &'a mut Option<Job>, layer: &'a Shared<S>) -> Self {
+    pub(super) const fn new(batch_call: &'a mut Option<BatchCall>, layer: &'a Shared<S>) -> Self {
         Self {
-            job: job.as_mut(),
+            batch_call: batch_call.as_mut(),
             layer,
         }
     }
@@ -86,45 +86,45 @@ impl<'a, S> BatchMode<'a, S> {
     /// Records the start of the call.
     #[inline]
     pub(super) fn record_call(self) {
-        if self.job.is_some() {
-            self.layer.waiters().record_call();
+        if self.batch_call.is_some() {
+            self.layer.batch_state().record_call();
         }
     }
 
     /// Records a successful attempt, which ends an outage.
     #[inline]
     pub(super) fn record_success(self) {
-        if self.job.is_some() {
-            self.layer.waiters().record_success();
+        if self.batch_call.is_some() {
+            self.layer.batch_state().record_success();
         }
     }
 
     /// Records a transient failure. Without room to wait, the call is retried as any other.
-    pub(super) fn record_failure(self, call: &RetryState, failure: Failure, now: Instant) {
-        let Some(job) = self.job.filter(|_| failure.is_transient()) else {
+    pub(super) fn record_failure(self, state: &RetryState, failure: Failure, now: Instant) {
+        let Some(batch_call) = self.batch_call.filter(|_| failure.is_transient()) else {
             return;
         };
-        let is_first = call.attempt().number() == 1;
-        self.layer.waiters().record_failure(is_first, now);
-        job.checks = 0;
-        job.join(self.layer);
+        let is_first = state.attempt().number() == 1;
+        self.layer.batch_state().record_failure(is_first, now);
+        batch_call.checks = 0;
+        batch_call.join_waiters(self.layer);
     }
 
     /// Returns true if a retry needs no permission. The default budget does not apply in batch
     /// mode, but a budget that the user has set does.
     pub(super) fn is_exempt_from_budget(self) -> bool {
-        self.job.is_some() && !self.layer.is_budget_set()
+        self.batch_call.is_some() && !self.layer.is_budget_set()
     }
 
     /// Returns when to send the same attempt again after an inner layer has rejected it, or why the
     /// call ends. Outside batch mode, the call always ends.
     pub(super) fn wait_for_admission(
         self,
-        call: &RetryState,
+        state: &RetryState,
         rejection: Option<&Rejection>,
         has_copy: bool,
     ) -> Result<Instant, Stop> {
-        let job = self.job.ok_or(Stop::NotTransient)?;
+        let batch_call = self.batch_call.ok_or(Stop::NotTransient)?;
         let rejection = rejection
             .filter(|each| can_wait_for(each))
             .ok_or(Stop::NotTransient)?;
@@ -132,87 +132,94 @@ impl<'a, S> BatchMode<'a, S> {
             return Err(Stop::NotReplayable);
         }
         let now = time::now();
-        let asked = rejection.retry_after().unwrap_or_default();
-        if asked > *self.layer.settings().get().max_delay {
+        let requested = rejection.retry_after().unwrap_or_default();
+        if requested > *self.layer.settings().get().max_delay {
             return Err(Stop::Pushback);
         }
-        let at = match call.end_of_wait(asked, now) {
-            Ok(least) => job.next_check(self.layer, call, least),
+        let at = match state.end_of_wait(requested, now) {
+            Ok(earliest) => batch_call.next_check(self.layer, state, earliest),
             // The call uses up its time. If it ended now, so would the next item, and the next.
-            Err(stop) => call.end().filter(|end| now < *end).ok_or(stop)?,
+            Err(stop) => state.time_limit().filter(|end| now < *end).ok_or(stop)?,
         };
-        job.join(self.layer).then_some(at).ok_or(Stop::NotTransient)
+        batch_call
+            .join_waiters(self.layer)
+            .then_some(at)
+            .ok_or(Stop::NotTransient)
     }
 
     /// Delays the end of a call that cannot be sent again. Its worker would otherwise send the next
     /// item into the same outage or rate limit, and lose that too.
     pub(super) fn pause(
         self,
-        call: &RetryState,
+        state: &RetryState,
         stop: Stop,
         failure: Failure,
         now: Instant,
     ) -> Option<Instant> {
-        let job = self.job?;
+        let batch_call = self.batch_call?;
         let is_final = is_final_overload(failure)
             || matches!(
                 stop,
                 Stop::NotSafe | Stop::NotReplayable | Stop::NotTransient
             );
-        if !(job.is_waiting && is_final) {
+        if !(batch_call.is_waiting && is_final) {
             return None;
         }
-        job.ends_with = Some(stop);
-        let asked = match failure.requested_pushback() {
-            Pushback::After(asked) if asked <= *self.layer.settings().get().max_delay => asked,
+        batch_call.pending_stop = Some(stop);
+        let requested = match failure.requested_pushback() {
+            Pushback::After(requested) if requested <= *self.layer.settings().get().max_delay => {
+                requested
+            }
             _ => Duration::ZERO,
         };
-        time::after(now, asked.min(spare_time(call, now)))
+        time::after(now, requested.min(half_of_time_left(state, now)))
     }
 
     /// Returns why the call ends after its wait, if that wait is a [pause](Self::pause).
     pub(super) fn stop_after_pause(self) -> Option<Stop> {
-        self.job?.ends_with
+        self.batch_call?.pending_stop
     }
 
     /// Returns when to check again if an outage delays the call. `until` holds the end of that
     /// delay between the checks.
-    pub(super) fn wait_for_service(
+    pub(super) fn next_outage_check(
         self,
-        call: &RetryState,
+        state: &RetryState,
         until: &mut Option<Instant>,
     ) -> Option<Instant> {
-        let job = self.job?;
+        let batch_call = self.batch_call?;
         let layer = self.layer;
         let now = time::now();
         let max_delay = *layer.settings().get().max_delay;
-        let is_ending = job.ends_with.is_some();
+        let is_ending = batch_call.pending_stop.is_some();
         // The first retry is not delayed: it ends a short failure, or follows a rate limit's reset.
-        if !job.is_waiting || (call.attempt().number() == 2 && !is_ending) {
+        if !batch_call.is_waiting || (state.attempt().number() == 2 && !is_ending) {
             return None;
         }
         // A single call needs no delay if it has a backoff.
-        let others = layer.waiters().others_in_outage(max_delay, now)?;
+        let others = layer
+            .batch_state()
+            .other_waiters_in_outage(max_delay, now)?;
         let longest = DELAY_PER_WAITER.saturating_mul(others.max(is_ending.into()));
-        let until = *until.get_or_insert_with(|| at_most(longest, layer, call, now));
-        (now < until).then(|| job.next_check(layer, call, now).min(until))
+        let until = *until.get_or_insert_with(|| random_wait_end(longest, layer, state, now));
+        (now < until).then(|| batch_call.next_check(layer, state, now).min(until))
     }
 
     /// Records that the call sends its next attempt or ends.
     #[inline]
     pub(super) fn stop_waiting(self) {
-        if let Some(job) = self.job {
-            job.leave(self.layer);
+        if let Some(batch_call) = self.batch_call {
+            batch_call.leave_waiters(self.layer);
         }
     }
 }
 
-impl Job {
+impl BatchCall {
     /// Stops counting the call as waiting.
-    fn leave<S>(&mut self, layer: &Shared<S>) {
+    fn leave_waiters<S>(&mut self, layer: &Shared<S>) {
         if mem::take(&mut self.is_waiting) {
             let now = time::now();
-            let mut counts = layer.waiters().counts.lock();
+            let mut counts = layer.batch_state().counts.lock();
             counts.waiting = counts.waiting.saturating_sub(1);
             // The job has sent nothing during this wait, so the wait is no sign of health.
             counts.expiry.extend(now, TTL_FROM_END);
@@ -220,22 +227,22 @@ impl Job {
     }
 
     /// Counts the call as waiting. Returns false if `max_waiting` calls already wait.
-    fn join<S>(&mut self, layer: &Shared<S>) -> bool {
+    fn join_waiters<S>(&mut self, layer: &Shared<S>) -> bool {
         let max_waiting = *layer.settings().get().max_waiting;
-        let mut counts = layer.waiters().counts.lock();
+        let mut counts = layer.batch_state().counts.lock();
         self.is_waiting = counts.waiting < max_waiting;
         counts.waiting = counts.waiting.saturating_add(self.is_waiting.into());
         self.is_waiting
     }
 
-    fn next_check<S>(&mut self, layer: &Shared<S>, call: &RetryState, from: Instant) -> Instant {
+    fn next_check<S>(&mut self, layer: &Shared<S>, state: &RetryState, from: Instant) -> Instant {
         self.checks = self.checks.saturating_add(1).min(CHECKS_MAX);
         let longest = CHECK_STEP.saturating_mul(self.checks.into());
-        at_most(longest, layer, call, from)
+        random_wait_end(longest, layer, state, from)
     }
 }
 
-impl Waiters {
+impl BatchState {
     pub(super) fn new() -> Self {
         Self {
             has_failures: Toggle::new(false),
@@ -250,7 +257,7 @@ impl Waiters {
             let now = time::now();
             let mut counts = self.counts.lock();
             if counts.waiting == 0 && counts.expiry.has_passed(now) {
-                self.forget_failures(&mut counts);
+                self.reset_failures(&mut counts);
             }
         }
     }
@@ -258,11 +265,11 @@ impl Waiters {
     #[inline]
     fn record_success(&self) {
         if self.has_failures.is_on() {
-            self.forget_failures(&mut self.counts.lock());
+            self.reset_failures(&mut self.counts.lock());
         }
     }
 
-    fn forget_failures(&self, counts: &mut Counts) {
+    fn reset_failures(&self, counts: &mut Counts) {
         counts.failures = 0;
         counts.outage_since = None;
         self.has_failures.turn(false);
@@ -275,14 +282,14 @@ impl Waiters {
             return;
         }
         counts.failures = counts.failures.saturating_add(1);
-        if counts.failures == OUTAGE_AFTER {
+        if counts.failures == FAILURES_FOR_OUTAGE {
             counts.outage_since = Some(now);
         }
         self.has_failures.turn(true);
     }
 
     /// Returns the number of other waiting calls, if there is an outage younger than `max_delay`.
-    fn others_in_outage(&self, max_delay: Duration, now: Instant) -> Option<u32> {
+    fn other_waiters_in_outage(&self, max_delay: Duration, now: Instant) -> Option<u32> {
         let counts = self.counts.lock();
         let age = now.saturating_duration_since(counts.outage_since?);
         (age < max_delay).then(|| counts.waiting.saturating_sub(1))
@@ -304,13 +311,20 @@ fn is_final_overload(failure: Failure) -> bool {
 }
 
 /// Draws the end of a wait that begins at `from`.
-fn at_most<S>(longest: Duration, layer: &Shared<S>, call: &RetryState, from: Instant) -> Instant {
-    let range = Duration::ZERO..=longest.min(spare_time(call, from));
+fn random_wait_end<S>(
+    longest: Duration,
+    layer: &Shared<S>,
+    state: &RetryState,
+    from: Instant,
+) -> Instant {
+    let range = Duration::ZERO..=longest.min(half_of_time_left(state, from));
     time::after(from, layer.rng.duration(range)).unwrap_or(from)
 }
 
 /// Returns half of the time that is left at `from`. The other half is kept for the attempt.
-fn spare_time(call: &RetryState, from: Instant) -> Duration {
-    let left = call.end().map(|end| end.saturating_duration_since(from));
-    left.map_or(Duration::MAX, |left| super::backoff::part(left, 2))
+fn half_of_time_left(state: &RetryState, from: Instant) -> Duration {
+    let left = state
+        .time_limit()
+        .map(|end| end.saturating_duration_since(from));
+    left.map_or(Duration::MAX, |left| super::backoff::divide(left, 2))
 }

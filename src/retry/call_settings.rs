@@ -11,7 +11,7 @@ pub(super) struct CallSettings {
     pub(super) nested: Nested,
     pub(super) max_elapsed: Duration,
     pub(super) is_enabled: bool,
-    pub(super) is_job: bool,
+    pub(super) is_batch: bool,
 }
 
 impl CallSettings {
@@ -22,7 +22,7 @@ impl CallSettings {
             nested: config.nested,
             max_elapsed: config.max_elapsed,
             is_enabled: config.enabled,
-            is_job: *config.max_waiting > 0,
+            is_batch: *config.max_waiting > 0,
         }
     }
 
@@ -34,7 +34,7 @@ impl CallSettings {
             nested: Nested::PassThrough,
             max_elapsed: Duration::MAX,
             is_enabled: true,
-            is_job: false,
+            is_batch: false,
         }
     }
 
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn other_settings_than_attempts_have_no_summary() {
+    fn disabled_layer_has_no_summary() {
         let disabled = CallSettings::of(&RetryConfig::default().enabled(false));
         assert_eq!(disabled.summary(), None);
     }

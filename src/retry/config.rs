@@ -129,12 +129,12 @@ impl RetryConfig {
         pub const fn attempts(attempts: u32) = Defaulted::set;
 
         /// The backoff before the first retry; jitter is drawn from it. Default: 50 ms.
-        pub const fn base_delay(base_delay: Duration) = Defaulted::set => follow_bases;
+        pub const fn base_delay(base_delay: Duration) = Defaulted::set => derive_from_bases;
 
         /// The backoff before the first retry after an [overload](crate::Failure::overload). It is
         /// longer because more load makes an overload worse. Default: 1 s, or `base_delay` if that
         /// is longer.
-        pub const fn base_overload(base: Duration) = Defaulted::set => follow_bases;
+        pub const fn base_overload(base: Duration) = Defaulted::set => derive_from_bases;
     }
 
     /// The factor by which the backoff grows from one retry to the next. Default: 2. Range: at
@@ -161,7 +161,7 @@ impl RetryConfig {
         pub const fn max_delay(max_delay: Duration) = Defaulted::set;
 
         /// How waits are spread. Default: [`Jitter::Full`].
-        pub const fn jitter(jitter: Jitter) = Defaulted::set => follow_bases;
+        pub const fn jitter(jitter: Jitter) = Defaulted::set => derive_from_bases;
 
         /// The age of a call after which no retry starts. Default: [`Duration::MAX`], no limit.
         ///
@@ -196,7 +196,7 @@ impl RetryConfig {
     }
 
     /// Raises the defaults that would shorten a base that the user has set.
-    pub(crate) const fn follow_bases(&mut self) {
+    pub(crate) const fn derive_from_bases(&mut self) {
         self.base_overload.derive_at_least(self.base_delay.get());
         let (usual, overload) = (self.base_delay.get(), self.base_overload.get());
         let is_usual_longer = usual.as_nanos() > overload.as_nanos();
@@ -273,14 +273,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zero_attempts_and_zero_factor_are_rejected_by_name() {
+    fn zero_attempts_or_factor_is_an_error_naming_the_setting() {
         let config = RetryConfig::default();
         assert_eq!(config.validate(), Ok(()));
-        for (wrong, field) in [
+        for (invalid, field) in [
             (config.clone().attempts(0), "attempts"),
             (config.clone().factor(0), "factor"),
         ] {
-            let error = wrong.validate().unwrap_err();
+            let error = invalid.validate().unwrap_err();
             assert_eq!(error.field(), field);
             assert_eq!(
                 error.to_string(),

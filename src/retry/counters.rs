@@ -88,12 +88,12 @@ impl RetryCounters {
     }
 
     /// Counts a retry that is sent.
-    pub(super) fn sent(&self) {
+    pub(super) fn record_retry(&self) {
         self.attempts.add();
     }
 
     /// Counts and logs a call that is not retried.
-    pub(super) fn stopped(&self, why: Stop) {
+    pub(super) fn record_stop(&self, why: Stop) {
         if let Some(count) = self.stops.get(why as usize) {
             count.add();
         }
@@ -102,8 +102,8 @@ impl RetryCounters {
 
     /// Records whether the budget allowed a retry at `now`. Logs when the budget becomes exhausted,
     /// and when it recovers.
-    pub(super) fn asked(&self, allowed: bool, now: Instant) {
-        let change = self.exhaustion.lock().asked(allowed, now);
+    pub(super) fn record_budget_decision(&self, allowed: bool, now: Instant) {
+        let change = self.exhaustion.lock().record(allowed, now);
         match change {
             Some(Change::Exhausted) => {
                 event(
@@ -137,7 +137,7 @@ impl RetryCounters {
 /// retry is allowed after a quiet time without any denied retry.
 #[derive(Debug, Default)]
 struct BudgetExhaustion {
-    last_rejection: Option<Instant>,
+    last_denial: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,18 +148,18 @@ enum Change {
 }
 
 impl BudgetExhaustion {
-    const QUIET: Duration = Duration::from_secs(10);
+    const RECOVERY_TIME: Duration = Duration::from_secs(10);
 
-    fn asked(&mut self, allowed: bool, now: Instant) -> Option<Change> {
+    fn record(&mut self, allowed: bool, now: Instant) -> Option<Change> {
         if !allowed {
-            let first = self.last_rejection.replace(now).is_none();
+            let first = self.last_denial.replace(now).is_none();
             return first.then_some(Change::Exhausted);
         }
-        let over = now.saturating_duration_since(self.last_rejection?) >= Self::QUIET;
-        if over {
-            self.last_rejection = None;
+        let has_recovered = now.saturating_duration_since(self.last_denial?) >= Self::RECOVERY_TIME;
+        if has_recovered {
+            self.last_denial = None;
         }
-        over.then_some(Change::Recovered)
+        has_recovered.then_some(Change::Recovered)
     }
 }
 
@@ -237,27 +237,27 @@ mod tests {
     use crate::time;
 
     #[test]
-    fn exhaustion_is_reported_once_and_ends_after_quiet_time() {
+    fn exhaustion_is_reported_once_and_ends_10_s_after_a_denial() {
         let start = time::now();
         let mut exhaustion = BudgetExhaustion::default();
-        let mut asked =
-            |allowed, after| exhaustion.asked(allowed, start + Duration::from_millis(after));
-        assert_eq!(asked(true, 0), None);
-        assert_eq!(asked(false, 1), Some(Change::Exhausted));
-        assert_eq!(asked(false, 2), None);
-        assert_eq!(asked(true, 3), None);
-        assert_eq!(asked(false, 4), None);
-        assert_eq!(asked(true, 10_003), None);
-        assert_eq!(asked(true, 10_004), Some(Change::Recovered));
-        assert_eq!(asked(true, 10_005), None);
-        assert_eq!(asked(false, 10_006), Some(Change::Exhausted));
+        let mut record =
+            |allowed, after| exhaustion.record(allowed, start + Duration::from_millis(after));
+        assert_eq!(record(true, 0), None);
+        assert_eq!(record(false, 1), Some(Change::Exhausted));
+        assert_eq!(record(false, 2), None);
+        assert_eq!(record(true, 3), None);
+        assert_eq!(record(false, 4), None);
+        assert_eq!(record(true, 10_003), None);
+        assert_eq!(record(true, 10_004), Some(Change::Recovered));
+        assert_eq!(record(true, 10_005), None);
+        assert_eq!(record(false, 10_006), Some(Change::Exhausted));
     }
 
     #[test]
     fn every_stop_has_its_own_counter_and_label() {
         let counters = RetryCounters::new(Labels::new("retry", "test".into()));
         for (times, stop) in Stop::ALL.into_iter().enumerate() {
-            (0..times).for_each(|_| counters.stopped(stop));
+            (0..times).for_each(|_| counters.record_stop(stop));
         }
         let snapshot = counters.snapshot();
         for (times, stop) in Stop::ALL.into_iter().enumerate() {

@@ -60,7 +60,7 @@ impl fmt::Debug for Factor {
 
 /// A whole factor is a `u32`, as in the settings that earlier releases have stored.
 #[cfg(feature = "serde")]
-mod forms {
+mod serde_impls {
     use std::fmt;
 
     use serde::de::{Error, Unexpected, Visitor};
@@ -83,16 +83,16 @@ mod forms {
     impl<'de> Deserialize<'de> for Factor {
         fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
             if from.is_human_readable() {
-                from.deserialize_any(Number).map(Self)
+                from.deserialize_any(NumberVisitor).map(Self)
             } else {
                 u32::deserialize(from).map(|whole| Self(whole.into()))
             }
         }
     }
 
-    struct Number;
+    struct NumberVisitor;
 
-    impl Visitor<'_> for Number {
+    impl Visitor<'_> for NumberVisitor {
         type Value = f64;
 
         fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fraction_grows_the_wait_and_saturates() {
+    fn fractional_factor_grows_the_wait_and_saturates() {
         let (factor, base) = (Factor(1.5), Duration::from_millis(1600));
         let waits = [0, 1, 2, 4].map(|retry| factor.grow(base, retry).as_millis());
         assert_eq!(waits, [1600, 2400, 3600, 8100]);
@@ -132,9 +132,9 @@ mod tests {
     }
 
     #[test]
-    fn factor_below_one_or_without_a_value_is_rejected() {
-        for wrong in [0.999, -2.0, f64::NAN, f64::INFINITY, 5e9] {
-            assert_eq!(Factor(wrong).validate().unwrap_err().field(), "factor");
+    fn factor_out_of_range_or_nan_is_rejected() {
+        for invalid in [0.999, -2.0, f64::NAN, f64::INFINITY, 5e9] {
+            assert_eq!(Factor(invalid).validate().unwrap_err().field(), "factor");
         }
     }
 }

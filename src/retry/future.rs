@@ -164,7 +164,7 @@ where
                     let Some(timer) = retrier.on_result(outcome, &mut result) else {
                         retrier.guard.close(End::classified(&result, outcome));
                         return Poll::Ready(
-                            result.map_err(|error| retrier.complete_rejection(error)),
+                            result.map_err(|error| retrier.add_earlier_attempts(error)),
                         );
                     };
                     // This drops the attempt before the wait starts.
@@ -174,7 +174,7 @@ where
                     Ok(attempt) => stage.set(Stage::Attempt(attempt)),
                     Err(result) => {
                         return Poll::Ready(
-                            result.map_err(|error| retrier.complete_rejection(error)),
+                            result.map_err(|error| retrier.add_earlier_attempts(error)),
                         );
                     }
                 },

@@ -15,11 +15,11 @@ use crate::telemetry::{Calls, Labels, Metered};
 use crate::time::Instant;
 use crate::value::{Name, Rng};
 
-use super::batch::Waiters;
+use super::allow_lists::AllowLists;
+use super::batch::BatchState;
 use super::call_settings::CallSettings;
 use super::counters::RetryCounters;
-use super::lists::RetryLists;
-use super::watch::Watcher;
+use super::event::RetryCallback;
 use super::{
     Budget, ByClone, Resend, Retry, RetryConfig, RetryEvent, RetrySnapshot, Stop, WindowedBudget,
 };
@@ -36,8 +36,8 @@ pub struct RetryLayer<K = ByError, R = ByClone, X = Ambient> {
     pub(crate) budget: Arc<dyn Budget>,
     is_budget_set: bool,
     pub(crate) rng: Rng,
-    watcher: Option<Watcher>,
-    pub(crate) lists: RetryLists,
+    on_retry: Option<RetryCallback>,
+    pub(crate) lists: AllowLists,
     pub(crate) classify: K,
     pub(crate) replay: R,
     pub(crate) context: X,
@@ -53,8 +53,8 @@ pub(super) struct Shared<S> {
     pub(super) budget: Arc<dyn Budget>,
     is_budget_set: bool,
     pub(super) rng: Rng,
-    pub(super) watcher: Option<Watcher>,
-    pub(super) lists: RetryLists,
+    pub(super) on_retry: Option<RetryCallback>,
+    pub(super) lists: AllowLists,
     spare: Lock<S>,
 }
 
@@ -101,8 +101,8 @@ impl<S> Shared<S> {
         self.handle.stack_deadline()
     }
 
-    pub(super) fn waiters(&self) -> &Waiters {
-        &self.handle.shared.waiters
+    pub(super) fn batch_state(&self) -> &BatchState {
+        &self.handle.shared.batch_state
     }
 }
 
@@ -129,7 +129,7 @@ impl RetryLayer {
             summary: Summary::new(CallSettings::of(&config).summary()),
             settings: Settings::new(config),
             counters: RetryCounters::new(Labels::new("retry", name.into())),
-            waiters: Waiters::new(),
+            batch_state: BatchState::new(),
             has_quota: Toggle::new(false),
         });
         Ok(Self {
@@ -137,8 +137,8 @@ impl RetryLayer {
             budget,
             is_budget_set: false,
             rng: Rng::thread(),
-            watcher: None,
-            lists: RetryLists::default(),
+            on_retry: None,
+            lists: AllowLists::default(),
             classify: ByError,
             replay: ByClone,
             context: Ambient,
@@ -163,7 +163,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
             budget: self.budget,
             is_budget_set: self.is_budget_set,
             rng: self.rng,
-            watcher: self.watcher,
+            on_retry: self.on_retry,
             lists: self.lists,
             classify: change(self.classify),
             replay: self.replay,
@@ -179,7 +179,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
             budget: self.budget,
             is_budget_set: self.is_budget_set,
             rng: self.rng,
-            watcher: self.watcher,
+            on_retry: self.on_retry,
             lists: self.lists,
             classify: self.classify,
             replay,
@@ -196,7 +196,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
             budget: self.budget,
             is_budget_set: self.is_budget_set,
             rng: self.rng,
-            watcher: self.watcher,
+            on_retry: self.on_retry,
             lists: self.lists,
             classify: self.classify,
             replay: self.replay,
@@ -216,7 +216,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
         self
     }
 
-    /// Calls `watch` for each retry, before its wait. It runs in the call's task, so it must be
+    /// Calls `callback` for each retry, before its wait. It runs in the call's task, so it must be
     /// quick. A retry is still not sent if the call is dropped or runs out of time during the wait.
     ///
     /// ```
@@ -227,8 +227,8 @@ impl<K, R, X> RetryLayer<K, R, X> {
     /// # Ok::<(), mainstay::ConfigError>(())
     /// ```
     #[must_use]
-    pub fn on_retry(mut self, watch: impl Fn(&RetryEvent<'_>) + Send + Sync + 'static) -> Self {
-        self.watcher = Some(Watcher(Arc::new(watch)));
+    pub fn on_retry(mut self, callback: impl Fn(&RetryEvent<'_>) + Send + Sync + 'static) -> Self {
+        self.on_retry = Some(RetryCallback(Arc::new(callback)));
         self
     }
 
@@ -255,7 +255,7 @@ impl<S: Clone, K: Clone, R: Clone, X: Clone> Layer<S> for RetryLayer<K, R, X> {
             budget: Arc::clone(&self.budget),
             is_budget_set: self.is_budget_set,
             rng: self.rng.clone(),
-            watcher: self.watcher.clone(),
+            on_retry: self.on_retry.clone(),
             lists: self.lists.clone(),
             spare: Lock::new(inner.clone()),
         };
@@ -283,7 +283,7 @@ struct LayerState {
     settings: Settings<RetryConfig>,
     summary: Summary,
     counters: RetryCounters,
-    waiters: Waiters,
+    batch_state: BatchState,
     has_quota: Toggle,
     /// The budget that follows the settings. It is gone if [`RetryLayer::budget`] has replaced it.
     budget: Weak<WindowedBudget>,

@@ -12,9 +12,9 @@ use super::counters::RetryCounters;
 fn loom_concurrent_counts_are_not_lost() {
     loom::model(|| {
         let counters = Arc::new(RetryCounters::new(Labels::new("retry", "test".into())));
-        let twin = Arc::clone(&counters);
-        let other = thread::spawn(move || twin.stopped(Stop::Budget));
-        counters.stopped(Stop::Budget);
+        let clone = Arc::clone(&counters);
+        let other = thread::spawn(move || clone.record_stop(Stop::Budget));
+        counters.record_stop(Stop::Budget);
         other.join().unwrap();
         assert_eq!(counters.snapshot().stops(Stop::Budget), 2);
     });

@@ -275,18 +275,19 @@
 //! - Each retry allocates its wait.
 //! - When the layer wraps a service, it keeps a copy of it. Each retry calls a clone of this copy.
 
+mod allow_lists;
 mod backoff;
 mod batch;
 mod call_settings;
 mod config;
-mod counters;
-mod factor;
 #[cfg(feature = "serde")]
-mod file;
+mod config_serde;
+mod counters;
+mod event;
+mod factor;
 mod future;
 mod guard;
 mod layer;
-mod lists;
 #[cfg(all(test, mainstay_loom))]
 mod loom_tests;
 mod policy;
@@ -294,7 +295,6 @@ mod policy;
 mod protocols;
 mod retrier;
 mod service;
-mod watch;
 
 #[expect(deprecated, reason = "the old name keeps working")]
 pub use crate::budget::ThrottleConfig;
@@ -305,9 +305,9 @@ pub use crate::budget::{
 pub use crate::replay::{ByClone, Replay};
 pub use config::{Jitter, Nested, Resend, RetryConfig};
 pub use counters::{RetrySnapshot, Stop};
+pub use event::RetryEvent;
 pub use future::ResponseFuture;
 pub use layer::{RetryHandle, RetryLayer};
 #[cfg(feature = "stack")]
 pub(crate) use protocols::AsStatus;
 pub use service::Retry;
-pub use watch::RetryEvent;

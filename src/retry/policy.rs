@@ -54,11 +54,11 @@ pub(super) struct RetryState {
     delay: Duration,
     backoffs: u32,
     /// True if the backoff also grows while the service asks for waits.
-    pub(super) competes: bool,
+    pub(super) is_batch: bool,
 }
 
 /// The wait before a retry.
-struct Wait {
+struct PlannedWait {
     at: Instant,
     delay: Duration,
     backoffs: u32,
@@ -74,7 +74,7 @@ impl RetryState {
             may_have_run: false,
             delay: Duration::ZERO,
             backoffs: 0,
-            competes: false,
+            is_batch: false,
         }
     }
 
@@ -92,7 +92,7 @@ impl RetryState {
     }
 
     /// Chooses a retry or the end of the call, after an attempt failed at `now`.
-    pub(super) fn fail(
+    pub(super) fn decide(
         &mut self,
         config: &RetryConfig,
         failure: Failure,
@@ -102,7 +102,7 @@ impl RetryState {
     ) -> RetryDecision {
         let wait = self
             .check_retryable(failure, safety)
-            .and_then(|()| self.wait(config, failure, now, rng));
+            .and_then(|()| self.plan_wait(config, failure, now, rng));
         match wait {
             Ok(wait) => {
                 self.attempt = self.attempt.next(failure);
@@ -116,7 +116,7 @@ impl RetryState {
     }
 
     /// Returns the instant from which no attempt may be sent.
-    pub(super) fn end(&self) -> Option<Instant> {
+    pub(super) fn time_limit(&self) -> Option<Instant> {
         time::sooner(self.deadline.instant(), self.gives_up_at)
     }
 
@@ -133,30 +133,30 @@ impl RetryState {
         }
     }
 
-    fn wait(
+    fn plan_wait(
         &self,
         config: &RetryConfig,
         failure: Failure,
         now: Instant,
         rng: &Rng,
-    ) -> Result<Wait, Stop> {
-        if let Pushback::After(asked) = failure.requested_pushback() {
-            if asked > *config.max_delay {
+    ) -> Result<PlannedWait, Stop> {
+        if let Pushback::After(requested) = failure.requested_pushback() {
+            if requested > *config.max_delay {
                 return Err(Stop::Pushback);
             }
-            let least = self.end_of_wait(asked, now)?;
-            let (spread, backoffs) = self.jitter_after_pushback(config, asked, rng);
-            let at = self.end_of_wait(asked.saturating_add(spread), now);
-            return Ok(Wait {
+            let earliest = self.end_of_wait(requested, now)?;
+            let (jitter, backoffs) = self.jitter_after_pushback(config, requested, rng);
+            let at = self.end_of_wait(requested.saturating_add(jitter), now);
+            return Ok(PlannedWait {
                 // If the spread would miss the deadline, retry as early as the service allows.
-                at: at.unwrap_or(least),
+                at: at.unwrap_or(earliest),
                 delay: Duration::ZERO,
                 backoffs,
             });
         }
         let is_overload = failure.is_overload();
-        let delay = backoff::draw(config, self.backoffs, is_overload, self.delay, rng);
-        Ok(Wait {
+        let delay = backoff::with_jitter(config, self.backoffs, is_overload, self.delay, rng);
+        Ok(PlannedWait {
             at: self.end_of_wait(delay, now)?,
             delay,
             backoffs: self.backoffs.saturating_add(1),
@@ -168,15 +168,15 @@ impl RetryState {
     fn jitter_after_pushback(
         &self,
         config: &RetryConfig,
-        asked: Duration,
+        requested: Duration,
         rng: &Rng,
     ) -> (Duration, u32) {
         // The workers of a job compete for what the service allows, so their spread must grow.
-        if self.competes {
-            let spread = backoff::draw(config, self.backoffs, true, self.delay, rng);
-            (spread, self.backoffs.saturating_add(1))
+        if self.is_batch {
+            let jitter = backoff::with_jitter(config, self.backoffs, true, self.delay, rng);
+            (jitter, self.backoffs.saturating_add(1))
         } else {
-            (backoff::spread(config, asked, rng), 0)
+            (backoff::pushback_jitter(config, requested, rng), 0)
         }
     }
 
@@ -206,7 +206,7 @@ impl RetryState {
 
     /// Returns how long to wait for readiness, starting at `now`. `None` means no limit.
     pub(super) fn ready_by(&self, ready_max: Duration, now: Instant) -> Option<Instant> {
-        time::sooner(time::after(now, ready_max), self.end())
+        time::sooner(time::after(now, ready_max), self.time_limit())
     }
 }
 

@@ -4,7 +4,7 @@ use crate::retry::Jitter;
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
-fn exact() -> RetryConfig {
+fn without_jitter() -> RetryConfig {
     RetryConfig::default().jitter(Jitter::None)
 }
 
@@ -18,10 +18,10 @@ fn fail(
     safety: ReplaySafety,
     now: Instant,
 ) -> RetryDecision {
-    state.fail(&exact(), failure, safety, now, &Rng::thread())
+    state.decide(&without_jitter(), failure, safety, now, &Rng::thread())
 }
 
-fn once(failure: Failure, safety: ReplaySafety) -> RetryDecision {
+fn fail_first_attempt(failure: Failure, safety: ReplaySafety) -> RetryDecision {
     fail(&mut state(3), failure, safety, time::now())
 }
 
@@ -70,13 +70,13 @@ fn only_transient_failures_are_retried_i2() {
     let not_run = Failure::permanent().with_executed(Executed::No);
     for failure in [Failure::permanent(), not_run] {
         assert_eq!(
-            once(failure, ReplaySafety::Safe),
+            fail_first_attempt(failure, ReplaySafety::Safe),
             RetryDecision::Stop(Stop::NotTransient)
         );
     }
     for failure in [Failure::transient(), Failure::overload()] {
         assert!(matches!(
-            once(failure, ReplaySafety::Safe),
+            fail_first_attempt(failure, ReplaySafety::Safe),
             RetryDecision::RetryAt(_)
         ));
     }
@@ -86,7 +86,7 @@ fn only_transient_failures_are_retried_i2() {
 fn pushback_never_stops_retries_i2() {
     let never = Failure::overload().with_pushback(Pushback::Never);
     assert_eq!(
-        once(never, ReplaySafety::Safe),
+        fail_first_attempt(never, ReplaySafety::Safe),
         RetryDecision::Stop(Stop::Pushback)
     );
 }
@@ -96,19 +96,19 @@ fn unsafe_requests_are_retried_only_if_not_run_i3() {
     for executed in [Executed::Unknown, Executed::Yes] {
         let failure = Failure::transient().with_executed(executed);
         assert_eq!(
-            once(failure, ReplaySafety::Unsafe),
+            fail_first_attempt(failure, ReplaySafety::Unsafe),
             RetryDecision::Stop(Stop::NotSafe)
         );
     }
     let not_run = Failure::transient().with_executed(Executed::No);
     assert!(matches!(
-        once(not_run, ReplaySafety::Unsafe),
+        fail_first_attempt(not_run, ReplaySafety::Unsafe),
         RetryDecision::RetryAt(_)
     ));
 }
 
 #[test]
-fn any_attempt_that_may_have_run_marks_the_call_i6() {
+fn call_may_have_run_if_any_attempt_may_have_run_i6() {
     let not_run = Failure::transient().with_executed(Executed::No);
     let ran = Failure::transient().with_executed(Executed::Yes);
     for (failures, expected) in [
@@ -128,17 +128,17 @@ fn any_attempt_that_may_have_run_marks_the_call_i6() {
 #[test]
 fn request_without_copy_is_not_retried() {
     let not_run = Failure::transient().with_executed(Executed::No);
-    let next = once(not_run, ReplaySafety::NotReplayable);
+    let next = fail_first_attempt(not_run, ReplaySafety::NotReplayable);
     assert_eq!(next, RetryDecision::Stop(Stop::NotReplayable));
 }
 
 #[test]
-fn pushback_wait_is_kept_with_bounded_spread_i4() {
+fn pushback_wait_is_kept_with_bounded_jitter_i4() {
     let now = time::now();
     let config = RetryConfig::default(); // with jitter
     for wait in [Duration::ZERO, Duration::from_nanos(1), *config.max_delay] {
         let failure = Failure::transient().with_pushback(Pushback::After(wait));
-        let next = state(2).fail(&config, failure, ReplaySafety::Safe, now, &Rng::thread());
+        let next = state(2).decide(&config, failure, ReplaySafety::Safe, now, &Rng::thread());
         let RetryDecision::RetryAt(at) = next else {
             panic!("{next:?}")
         };
@@ -147,20 +147,20 @@ fn pushback_wait_is_kept_with_bounded_spread_i4() {
     for wait in [*config.max_delay + Duration::from_nanos(1), Duration::MAX] {
         let failure = Failure::transient().with_pushback(Pushback::After(wait));
         assert_eq!(
-            once(failure, ReplaySafety::Safe),
+            fail_first_attempt(failure, ReplaySafety::Safe),
             RetryDecision::Stop(Stop::Pushback)
         );
     }
 }
 
 #[test]
-fn spread_is_dropped_if_it_would_miss_the_deadline_i4() {
+fn jitter_is_dropped_if_it_would_miss_the_deadline_i4() {
     let now = time::now();
     let failure = Failure::overload().with_pushback(Pushback::After(SECOND));
     let deadline = Deadline::at(now + SECOND + Duration::from_nanos(1));
     let mut state = RetryState::new(3, deadline, None);
     let config = RetryConfig::default();
-    let next = state.fail(&config, failure, ReplaySafety::Safe, now, &Rng::thread());
+    let next = state.decide(&config, failure, ReplaySafety::Safe, now, &Rng::thread());
     assert_eq!(next, RetryDecision::RetryAt(now + SECOND));
 }
 
@@ -168,11 +168,11 @@ fn spread_is_dropped_if_it_would_miss_the_deadline_i4() {
 fn backoff_restarts_after_pushback() {
     let now = time::now();
     let mut state = state(9);
-    let asked = Failure::transient().with_pushback(Pushback::After(SECOND));
+    let pushback = Failure::transient().with_pushback(Pushback::After(SECOND));
     let waits = [
         Failure::transient(),
         Failure::transient(),
-        asked,
+        pushback,
         Failure::transient(),
     ];
     let waits = waits.map(
@@ -187,12 +187,12 @@ fn backoff_restarts_after_pushback() {
 #[test]
 fn decorrelated_backoff_ignores_the_pushback_wait() {
     let now = time::now();
-    let config = exact().jitter(Jitter::Decorrelated);
+    let config = without_jitter().jitter(Jitter::Decorrelated);
     let mut state = state(9);
     let long = Failure::transient().with_pushback(Pushback::After(19 * SECOND));
-    let next = state.fail(&config, long, ReplaySafety::Safe, now, &Rng::thread());
+    let next = state.decide(&config, long, ReplaySafety::Safe, now, &Rng::thread());
     assert!(matches!(next, RetryDecision::RetryAt(at) if at >= now + 19 * SECOND));
-    let next = state.fail(
+    let next = state.decide(
         &config,
         Failure::transient(),
         ReplaySafety::Safe,
@@ -253,14 +253,14 @@ fn waits_that_reach_max_elapsed_do_not_start_i5() {
 #[test]
 fn endless_waits_do_not_start_i5() {
     let now = time::now();
-    let endless = exact().max_delay(Duration::MAX);
+    let endless = without_jitter().max_delay(Duration::MAX);
     let after = Failure::transient().with_pushback(Pushback::After(Duration::MAX));
     for (deadline, stop) in [
         (Deadline::NEVER, Stop::Elapsed),
         (Deadline::at(now + SECOND), Stop::Deadline),
     ] {
         let mut state = RetryState::new(3, deadline, None);
-        let next = state.fail(&endless, after, ReplaySafety::Safe, now, &Rng::thread());
+        let next = state.decide(&endless, after, ReplaySafety::Safe, now, &Rng::thread());
         assert_eq!(next, RetryDecision::Stop(stop));
     }
 }

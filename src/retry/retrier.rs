@@ -36,7 +36,7 @@ pub(super) struct Retrier<S, Req, K, R, X> {
     pub(super) context: X,
     pub(super) tried: TriedEndpoints,
     /// The failure of the newest attempt that was retried. It becomes the source of a rejection.
-    pub(super) failed: Option<Arc<dyn StdError + Send + Sync>>,
+    pub(super) last_failure: Option<Arc<dyn StdError + Send + Sync>>,
     pub(super) cutoff: DeadlineTimer,
     /// Not in the guard, so that a call writes it straight into its future.
     pub(super) state: RetryState,
@@ -98,14 +98,19 @@ where
         let mut outcome = self.classify.classify(result.as_ref());
         let statuses = self.guard.shared().lists.statuses();
         if let (Some(statuses), Ok(response)) = (statuses, result) {
-            outcome = self.apply_list(outcome, response, statuses);
+            outcome = self.apply_status_list(outcome, response, statuses);
         }
         let status = || self.classify.response_status(result.as_ref().ok()?);
         self.tried.apply_failover(outcome, status)
     }
 
     /// Makes a response a transient failure if its status is in the user's list.
-    fn apply_list(&self, outcome: Outcome, response: &S::Response, statuses: &[u16]) -> Outcome {
+    fn apply_status_list(
+        &self,
+        outcome: Outcome,
+        response: &S::Response,
+        statuses: &[u16],
+    ) -> Outcome {
         match (outcome, self.classify.failure_if_listed(response, statuses)) {
             (Outcome::Failure(failure), Some(_)) if failure.is_transient() => outcome,
             (_, Some(listed)) => Outcome::Failure(listed),
@@ -129,7 +134,7 @@ where
     ) -> Option<Timer> {
         match outcome {
             Outcome::Success => {
-                self.guard.settle(outcome);
+                self.guard.record_result(outcome);
                 None
             }
             Outcome::Ignored => self.on_ignored(result),
@@ -146,7 +151,7 @@ where
         match batch_mode.wait_for_admission(&self.state, rejection, has_copy) {
             Ok(at) => Some(Timer::at("retry", at)),
             Err(stop) => {
-                self.guard.settle(Outcome::Ignored);
+                self.guard.record_result(Outcome::Ignored);
                 self.stop(stop, result);
                 None
             }
@@ -159,7 +164,7 @@ where
         failure: Failure,
         result: &mut AttemptResult<S, Req>,
     ) -> Option<Timer> {
-        self.guard.settle(Outcome::Failure(failure));
+        self.guard.record_result(Outcome::Failure(failure));
         let safety = self.safety(failure);
         self.tried.avoid_latest();
         let failure = match (self.tried.skips_wait(), failure.requested_pushback()) {
@@ -175,7 +180,7 @@ where
                 let wait = at.saturating_duration_since(now);
                 let cause = Cause::of(result, failure, &self.classify);
                 self.guard
-                    .announce(self.state.attempt().number(), cause, wait);
+                    .report_retry(self.state.attempt().number(), cause, wait);
                 return Some(Timer::armed("retry", (at > now).then_some(at)));
             }
         };
@@ -213,7 +218,7 @@ where
             return;
         };
         let last = match last.map_err(|error| self.classify.box_client_error(error)) {
-            Err(Ok(error)) => return self.failed = Some(error.into()),
+            Err(Ok(error)) => return self.last_failure = Some(error.into()),
             Err(Err(error)) => Err(error),
             Ok(response) => Ok(response),
         };
@@ -224,12 +229,12 @@ where
             Some(rejection) => rejection.clone().into(),
             None => Cause::of(&last, failure, &self.classify).to_string().into(),
         };
-        self.failed = Some(error.into());
+        self.last_failure = Some(error.into());
     }
 
     /// Counts why the call is not retried, and notes the reason on the response.
     fn stop(&self, why: Stop, result: &mut AttemptResult<S, Req>) {
-        self.guard.stop(why);
+        self.guard.record_stop(why);
         if let Ok(response) = result {
             self.classify.note(response, why);
         }
@@ -255,7 +260,7 @@ where
             }
             // Only batch mode extends the wait. Otherwise this loop runs once.
             let batch_mode = self.guard.batch_mode();
-            let check = batch_mode.wait_for_service(&self.state, delayed_until);
+            let check = batch_mode.next_outage_check(&self.state, delayed_until);
             wait.timer.as_mut().arm("retry", check);
             if !wait.timer.is_armed() {
                 if let Some(stop) = self.guard.batch_mode().stop_after_pause() {
@@ -286,7 +291,7 @@ where
                 Some(stop) => stop,
             },
             Poll::Ready(Err(error)) => {
-                self.guard.stop(Stop::NotReady);
+                self.guard.record_stop(Stop::NotReady);
                 self.guard.close(End::Error);
                 return Poll::Ready(Err(Err(error)));
             }
@@ -319,9 +324,9 @@ where
 
     fn send(&mut self, mut service: S, mut request: Req) -> S::Future {
         let attempt = self.state.attempt();
-        let copy = self.guard.copy(attempt, &request, &self.replay);
+        let copy = self.guard.copy_request(attempt, &request, &self.replay);
         self.context.mark(&mut request, attempt);
-        self.guard.send();
+        self.guard.record_send();
         if self.state.may_have_run() {
             count_resend();
         }
@@ -335,10 +340,10 @@ where
 
     /// Adds the earlier attempts to a final rejection: whether they can have run, and the newest
     /// failure. The caller reads the rejection as a statement about the whole call.
-    pub(super) fn complete_rejection(&mut self, error: S::Error) -> S::Error {
+    pub(super) fn add_earlier_attempts(&mut self, error: S::Error) -> S::Error {
         let was_retried = self.state.attempt().number() > 1;
         let Some(last) = error.rejection() else {
-            return self.hide_false_proof(error, was_retried);
+            return self.mark_possibly_executed(error, was_retried);
         };
         if !was_retried || last.is_forwarded() {
             return error;
@@ -347,20 +352,24 @@ where
         if last.executed() == Executed::No && self.state.may_have_run() {
             rejection = rejection.may_have_run();
         }
-        let is_news = |failed: &Arc<dyn StdError + Send + Sync>| {
-            let kind = failed.downcast_ref().map(Rejection::kind);
+        let adds_information = |last_failure: &Arc<dyn StdError + Send + Sync>| {
+            let kind = last_failure.downcast_ref().map(Rejection::kind);
             last.source().is_none() && kind != Some(last.kind())
         };
-        match self.failed.take().filter(is_news) {
-            Some(failed) if last.executed() == Executed::No => rejection.with_source(failed).into(),
-            Some(failed) => rejection.with_source(earlier_failure(&*failed)).into(),
+        match self.last_failure.take().filter(adds_information) {
+            Some(last_failure) if last.executed() == Executed::No => {
+                rejection.with_source(last_failure).into()
+            }
+            Some(last_failure) => rejection
+                .with_source(earlier_failure(&*last_failure))
+                .into(),
             None => rejection.into(),
         }
     }
 
     /// Replaces an error of tower's layers that reports that nothing ran, if an earlier attempt may
     /// have run.
-    fn hide_false_proof(&mut self, error: S::Error, was_retried: bool) -> S::Error {
+    fn mark_possibly_executed(&mut self, error: S::Error, was_retried: bool) -> S::Error {
         if !was_retried || !self.state.may_have_run() {
             return error;
         }

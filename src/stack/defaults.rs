@@ -122,7 +122,7 @@ pub(super) fn derive_for_stack(
             PartConfig::Deadline(deadline) => {
                 deadline.total.derive(|total| total.max(explicit_limit))
             }
-            PartConfig::Retry(retry) => retry.follow_bases(),
+            PartConfig::Retry(retry) => retry.derive_from_bases(),
             _ => {}
         }
     }

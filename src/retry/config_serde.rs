@@ -55,7 +55,7 @@ impl Serialize for RetryConfig {
 impl<'de> Deserialize<'de> for RetryConfig {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let mut config = Fields::deserialize(from)?;
-        config.follow_bases();
+        config.derive_from_bases();
         Ok(config)
     }
 }

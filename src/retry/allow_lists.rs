@@ -16,7 +16,7 @@ const ABORTED: u16 = 10;
 
 /// Takes only one pointer, because `PerKeyLayer` has a retry layer for each key.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RetryLists(Option<Arc<Lists>>);
+pub(crate) struct AllowLists(Option<Arc<Lists>>);
 
 /// A list that is `None` leaves the decision to the classifier or the replay rule.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +27,7 @@ pub(super) struct Lists {
     pub(super) methods: Option<Vec<String>>,
 }
 
-impl RetryLists {
+impl AllowLists {
     #[inline]
     pub(crate) fn statuses(&self) -> Option<&[u16]> {
         self.0.as_ref()?.statuses.as_deref()

@@ -57,10 +57,10 @@ impl fmt::Display for RetryEvent<'_> {
 
 /// The closure of [`on_retry`](super::RetryLayer::on_retry).
 #[derive(Clone)]
-pub(super) struct Watcher(pub(super) Arc<dyn Fn(&RetryEvent<'_>) + Send + Sync>);
+pub(super) struct RetryCallback(pub(super) Arc<dyn Fn(&RetryEvent<'_>) + Send + Sync>);
 
-impl fmt::Debug for Watcher {
+impl fmt::Debug for RetryCallback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watcher").finish_non_exhaustive()
+        f.debug_struct("RetryCallback").finish_non_exhaustive()
     }
 }
