@@ -12,7 +12,7 @@ use super::{Budget, Receipt};
 /// is more.
 ///
 /// An extra attempt counts from the moment it is allowed, including its wait, until it ends. This
-/// is the retry budget of Envoy and of failsafe-go. It needs no clock and follows the load
+/// is the retry budget of Envoy and of failsafe-go. It needs no clock and adapts to the load
 /// immediately. But calls that fail quickly are rarely in flight, so it then allows little more
 /// than the minimum.
 #[derive(Debug)]
@@ -65,8 +65,8 @@ impl ConcurrencyConfig {
     }
 }
 
-/// The number of calls in flight and of extra attempts among them. Both are in one word, so that
-/// each is compared with the other's value at the same moment.
+/// The number of calls in flight and of extra attempts among them. Both are in one atomic word, so
+/// that they are always read together.
 ///
 /// # Invariants
 /// - F1: an extra attempt starts only while the extra attempts in flight are below the limit for
@@ -96,8 +96,7 @@ impl InFlightCounts {
         self.0.fetch_sub(ONE_CALL, Ordering::Relaxed);
     }
 
-    /// Counts an extra attempt if there are fewer than `bound` returns for the calls in flight.
-    /// Returns whether it did.
+    /// Counts an extra attempt if fewer than `bound(calls)` are in flight. Returns whether it did.
     #[must_use]
     fn try_start_extra(&self, bound: impl Fn(u64) -> u64) -> bool {
         let next = |word| {

@@ -93,7 +93,7 @@ fn loom_last_allowed_attempt_is_granted_once() {
 
 #[test]
 fn loom_concurrent_calls_are_all_counted() {
-    // Both threads with their own counter, then one of them, then none.
+    // First both threads have their own counter, then only one does, then neither.
     for per_thread in [4, 1, 0] {
         loom::model(move || {
             let entered = Arc::new(EnteredCalls::with_per_thread(per_thread));

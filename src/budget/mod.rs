@@ -71,8 +71,8 @@ pub trait Budget: fmt::Debug + Send + Sync + 'static {
     /// Returns the receipt of an extra attempt that was not sent.
     fn refund(&self, receipt: Receipt);
 
-    /// Reports the outcome of an attempt: [`Outcome::Ignored`] if it was dropped. `paid` is the
-    /// receipt of an extra attempt, and `None` for a first attempt.
+    /// Records the outcome of an attempt: [`Outcome::Ignored`] if it was dropped. `receipt` is
+    /// `Some` for an extra attempt, and `None` for a first attempt.
     fn settle(&self, _receipt: Option<Receipt>, _outcome: Outcome) {}
 
     /// Reports the end of a call, however it ended.
@@ -81,7 +81,7 @@ pub trait Budget: fmt::Debug + Send + Sync + 'static {
 
 /// Proof that a budget allowed an extra attempt. The layer returns it when the attempt ends.
 ///
-/// Its note has a meaning only for the budget that created it.
+/// It holds a number, the *note*, which has a meaning only for the budget that created it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Receipt(u64);

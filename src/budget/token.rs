@@ -104,7 +104,7 @@ impl Default for TokenBudget {
     }
 }
 
-/// The note of a receipt is the price that was paid.
+/// The note of a receipt is the number of tokens that the extra attempt cost.
 impl Budget for TokenBudget {
     fn enter(&self) {}
 

@@ -26,11 +26,12 @@ const MILLION: u128 = 1_000_000;
 #[derive(Debug)]
 pub(super) struct Window {
     config: WindowedConfig,
-    /// An instant and the number of the slot that starts there.
+    /// The reference point for slot numbers: an instant, and the number of the slot that starts
+    /// then.
     origin: (Instant, u64),
     /// The slot of the last clock reading.
     current: u64,
-    /// The number of calls counted so far, including those that no longer count.
+    /// The total number of calls so far, including those that have left the window.
     counted: u64,
     slots: [Slot; RETRY_SLOTS],
     calls: u64,
@@ -90,9 +91,9 @@ impl Window {
         Some(self.spend())
     }
 
-    /// Returns how many extra attempts the reserve allows at `now`. Calls that the service asked to
-    /// come back may use all of it. Other calls may use a fifth, because many of them come when the
-    /// service fails.
+    /// Returns how many extra attempts the reserve allows at `now`. After the service asked for a
+    /// wait, a retry may use the whole reserve. Other retries may use only a fifth, because a
+    /// failing service causes many of them.
     fn reserve_left(&self, now: Instant, after_pushback: bool) -> u64 {
         let used = self.reserve_full_at.saturating_sub(self.age(now));
         let used = used.div_ceil(self.refill_interval().max(1));
@@ -150,9 +151,9 @@ impl Window {
         u64::try_from(left).unwrap_or(u64::MAX)
     }
 
-    /// Applies new settings from `now` on. If the window changes, the extra attempts that still
-    /// count are dated `now`, and earlier calls no longer count. W1 then holds for every period
-    /// that starts later.
+    /// Applies new settings from `now` on. If the window changes, the extra attempts in it count as
+    /// made at `now`, and earlier calls no longer count. W1 then holds for every period that starts
+    /// later.
     pub(super) fn reconfigure(&mut self, config: WindowedConfig, now: Instant) {
         if config.window != self.config.window {
             // Skips enough slots that no earlier receipt matches a slot.

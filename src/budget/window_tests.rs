@@ -120,7 +120,7 @@ impl Model {
         self.spent.iter().filter(inside).count() as u64
     }
 
-    /// Sums the calls whose time, as returned by `date`, is in the period up to now.
+    /// Sums the calls whose time, as returned by `time_of`, is in the period up to now.
     fn calls_within(
         &self,
         period: Duration,

@@ -24,9 +24,9 @@ use super::{Budget, Receipt};
 /// burst that hits a rate limit. The reserve refills at `floor` retries a second.
 ///
 /// # Accuracy
-/// It may allow less than that. A call is counted without reading the clock, and dated by the last
-/// reading before it. The clock is read at every [`withdraw`](Budget::withdraw), and at every 64th
-/// call of a thread. Therefore:
+/// It may allow less than that. A call is counted without reading the clock, and gets the time of
+/// the previous reading. The clock is read at every [`withdraw`](Budget::withdraw), and at every
+/// 64th call of a thread. Therefore:
 ///
 /// - The last 64 calls of each thread may count for too short a time.
 /// - An extra attempt counts for up to a tenth of the window longer than the window.
@@ -76,8 +76,8 @@ impl WindowedConfig {
         /// with few calls can retry at all. Default: 2.
         pub const fn floor(floor: u32);
 
-        /// The number of extra attempts kept in reserve for calls that the service asked to come
-        /// back. Other calls may use a fifth of it. Default: 100.
+        /// The number of extra attempts kept in reserve for calls after which the service asked for
+        /// a wait. Other calls may use a fifth of it. Default: 100.
         ///
         /// The reserve refills at `floor` a second. With a `floor` of zero there is no reserve.
         pub const fn reserve(reserve: u32);
@@ -223,8 +223,8 @@ impl EnteredCalls {
         before & 63 == 63
     }
 
-    /// Returns the total. It may miss concurrent calls; the next reading counts them, and dates
-    /// them later than they were.
+    /// Returns the total. It may miss concurrent calls. The next reading counts them, with a later
+    /// time than their real start.
     pub(super) fn total(&self) -> u64 {
         let per_thread = self.per_thread.iter().map(|padded| &padded.0);
         per_thread.chain(self.shared.iter()).fold(0, |sum, count| {
@@ -274,8 +274,8 @@ mod tests {
             (0..64).for_each(|_| budget.enter());
             tokio::time::advance(Duration::from_secs(1)).await;
         }
-        // 9 * 64 entered in the last ten seconds. The oldest 64 are dated by the clock reading
-        // before them.
+        // 9 * 64 calls entered in the last ten seconds. The oldest 64 have expired, because they
+        // got the time of the previous clock reading.
         assert_eq!(budget.balance(), 8 * 64);
     }
 
