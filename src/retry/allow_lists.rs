@@ -11,10 +11,11 @@ use crate::error::Executed;
 /// The status of a duplicate request while the first one is still running.
 const CONFLICT: u16 = 409;
 
-/// The gRPC code of such a request.
+/// The gRPC code of a duplicate request while the first one is still running.
 const ABORTED: u16 = 10;
 
-/// Takes only one pointer, because `PerKeyLayer` has a retry layer for each key.
+/// The user's lists. They take only one pointer, because `PerKeyLayer` has a retry layer for each
+/// key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AllowLists(Option<Arc<Lists>>);
 
@@ -43,7 +44,7 @@ impl AllowLists {
         })
     }
 
-    /// Returns the lists for a change that does not affect the layer's clones.
+    /// Returns the lists for modification. Changes do not affect the layer's clones.
     pub(super) fn make_mut(&mut self) -> &mut Lists {
         Arc::make_mut(self.0.get_or_insert_default())
     }
@@ -53,7 +54,7 @@ impl AllowLists {
         let (Some(statuses), Some(status)) = (self.statuses(), failure.code()) else {
             return false;
         };
-        // Only a balancer's `failover_on` gives a response this combination.
+        // Only a balancer's `failover_on` marks a response as both not executed and counted.
         let is_failover = failure.was_executed() == Executed::No && failure.is_counted();
         let is_duplicate = has_key && matches!(status.get(), CONFLICT | ABORTED);
         !(is_failover || is_duplicate || statuses.contains(&status.get()))

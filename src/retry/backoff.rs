@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - B1: no wait is above `max_delay`, and the calculation never overflows.
-//! - B2: waits are drawn in nanoseconds from their full range. They are not truncated to a larger
+//! - B2: random waits use their full range, in nanoseconds. They are not truncated to a larger
 //!   unit, and do not cluster at a limit.
 
 use std::time::Duration;
@@ -11,8 +11,8 @@ use crate::value::Rng;
 
 use super::{Jitter, RetryConfig};
 
-/// Draws the backoff before retry number `retry`, counted from 0. `previous` is the last backoff,
-/// or zero for the first retry.
+/// Returns the backoff with jitter for retry number `retry`, counted from 0. `previous` is the last
+/// backoff, or zero for the first retry.
 pub(super) fn with_jitter(
     config: &RetryConfig,
     retry: u32,
@@ -35,7 +35,7 @@ pub(super) fn with_jitter(
             rng.duration(divide(most, 2)..=most)
         }
         Jitter::Decorrelated => {
-            // If the base were near the limit, there would be no range to draw from.
+            // If the base were near `max_delay`, the range would be too small for any jitter.
             let least = base.min(divide(max, 3));
             let most = previous.max(least).saturating_mul(3).min(max);
             rng.duration(least..=most)
@@ -43,8 +43,8 @@ pub(super) fn with_jitter(
     }
 }
 
-/// Draws the time to add to the wait that the service `asked` for. All callers that it rejected
-/// together were asked to wait for the same time.
+/// Returns a random time to add to the wait that the service has `requested`. Callers that were
+/// rejected together got the same wait, and would otherwise retry together.
 pub(super) fn pushback_jitter(config: &RetryConfig, requested: Duration, rng: &Rng) -> Duration {
     match *config.jitter {
         Jitter::None => Duration::ZERO,
@@ -131,7 +131,7 @@ mod tests {
             let tenth = usize::try_from(wait.as_nanos() * 10 / (SECOND.as_nanos() + 1)).unwrap();
             tenths[tenth] += 1;
         }
-        // Each tenth expects 2000 draws; 212 are 5 standard deviations.
+        // Each tenth of the range expects 2000 samples; 212 is 5 standard deviations.
         assert!(tenths.iter().all(|n| n.abs_diff(2000) < 212), "{tenths:?}");
     }
 

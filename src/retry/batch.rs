@@ -1,13 +1,19 @@
-//! The calls of a job, which wait instead of failing.
+//! Batch mode: calls wait for a failing service instead of failing at once.
+//!
+//! A *worker* is a task of the user that sends one item after another. [`BatchMode`] has the steps
+//! that the retry loop calls, and [`BatchState`] detects outages.
 //!
 //! # Invariants
-//! - J1: at most `max_waiting` calls count as waiting. Only these wait for admission, or for the
-//!   end of an outage.
-//! - J2: a rejection that a call waits for uses no attempt.
-//! - J3: an outage needs consecutive failures of *first* attempts. Retries do not count, because
-//!   the items that always fail collect in the workers of a healthy job.
-//! - J4: an outage ends with the first success, and delays no call after `max_delay`.
-//! - J5: failures expire. A call that begins after that, while no call waits, finds no outage.
+//! - J1: at most `max_waiting` calls count as waiting. Only these calls wait for admission, or for
+//!   the end of an outage.
+//! - J2: waiting after a rejection uses no attempt.
+//! - J3: an outage needs consecutive failures of *first* attempts. Retries do not count. Items that
+//!   always fail keep their workers busy, so they cause many failed retries even if the service is
+//!   healthy.
+//! - J4: an outage ends with the first success. Once it has lasted for `max_delay`, it delays no
+//!   call.
+//! - J5: failures expire. A call that starts after their expiry resets the outage, unless another
+//!   call is waiting.
 
 use std::mem;
 use std::time::Duration;
@@ -22,19 +28,21 @@ use super::Stop;
 use super::layer::Shared;
 use super::policy::RetryState;
 
-/// The consecutive failed first attempts that are an outage. Each may be a lost POST, and a wrong
-/// verdict costs only time. So a job needs far less evidence than a breaker.
+/// The number of consecutive failed first attempts that counts as an outage. Each failure may be a
+/// lost POST, while a false positive costs only time. So batch mode needs far fewer failures than a
+/// circuit breaker.
 const FAILURES_FOR_OUTAGE: u32 = 10;
 
-/// The longest delay in an outage, for each other call that waits. The mean delay is half of it, so
-/// all calls together send one attempt in 5 s.
+/// In an outage, a retry gets a random delay of up to this time for each other waiting call. The
+/// mean is half of that, so all calls together send one attempt every 5 s.
 const DELAY_PER_WAITER: Duration = Duration::from_secs(10);
 
-/// The range of a call's time until its next check grows by this much with each check. It is the
-/// open duration of a default circuit.
+/// A waiting call checks at random intervals whether it can continue. The longest interval grows by
+/// this step with each check. The step is the default open duration of a circuit breaker.
 const CHECK_STEP: Duration = Duration::from_millis(250);
 
-/// The range stops growing at 20 s. After a long wait, the calls then return over that time.
+/// The interval stops growing after this many steps, at 20 s. After a long wait, the calls
+/// therefore resume gradually, over 20 s.
 const CHECKS_MAX: u8 = 80;
 
 /// gRPC's counterpart of a 503. Its classifier does not mark it as an overload.
@@ -47,18 +55,18 @@ pub(super) struct BatchMode<'a, S> {
     layer: &'a Shared<S>,
 }
 
-/// The state of one call of a job.
+/// The state of one call in batch mode.
 #[derive(Debug, Default)]
 pub(super) struct BatchCall {
     /// The number of checks since the last attempt that ran.
     checks: u8,
     /// True if the call counts toward `max_waiting`.
     is_waiting: bool,
-    /// `Some` if the call is not retried, and waits only to pause its worker.
+    /// `Some` if the call will end for this reason, and waits only to pause its worker.
     pending_stop: Option<Stop>,
 }
 
-/// State that the calls of one layer share.
+/// Counts the waiting calls and the failures of one layer, to detect an outage.
 #[derive(Debug)]
 pub(super) struct BatchState {
     /// Lets a healthy call skip the lock. It changes only under the lock.
@@ -99,7 +107,8 @@ impl<'a, S> BatchMode<'a, S> {
         }
     }
 
-    /// Records a transient failure. Without room to wait, the call is retried as any other.
+    /// Records a failure if it is transient, and counts the call as waiting. If `max_waiting` calls
+    /// already wait, the call is retried without the delay of an outage.
     pub(super) fn record_failure(self, state: &RetryState, failure: Failure, now: Instant) {
         let Some(batch_call) = self.batch_call.filter(|_| failure.is_transient()) else {
             return;
@@ -138,7 +147,8 @@ impl<'a, S> BatchMode<'a, S> {
         }
         let at = match state.end_of_wait(requested, now) {
             Ok(earliest) => batch_call.next_check(self.layer, state, earliest),
-            // The call uses up its time. If it ended now, so would the next item, and the next.
+            // The call waits until its time limit. If it failed now, all remaining items would fail
+            // at once too.
             Err(stop) => state.time_limit().filter(|end| now < *end).ok_or(stop)?,
         };
         batch_call
@@ -147,8 +157,8 @@ impl<'a, S> BatchMode<'a, S> {
             .ok_or(Stop::NotTransient)
     }
 
-    /// Delays the end of a call that cannot be sent again. Its worker would otherwise send the next
-    /// item into the same outage or rate limit, and lose that too.
+    /// Returns the end of a pause for a call that cannot be retried. Without the pause, its worker
+    /// would send the next item into the same outage or rate limit, and lose that item too.
     pub(super) fn pause(
         self,
         state: &RetryState,
@@ -192,11 +202,12 @@ impl<'a, S> BatchMode<'a, S> {
         let now = time::now();
         let max_delay = *layer.settings().get().max_delay;
         let is_ending = batch_call.pending_stop.is_some();
-        // The first retry is not delayed: it ends a short failure, or follows a rate limit's reset.
+        // The first retry is not delayed: the failure may be brief, or a rate limit may have reset.
         if !batch_call.is_waiting || (state.attempt().number() == 2 && !is_ending) {
             return None;
         }
-        // A single call needs no delay if it has a backoff.
+        // If no other call waits, the backoff is enough. A pause has no backoff, so it is delayed
+        // even then.
         let others = layer
             .batch_state()
             .other_waiters_in_outage(max_delay, now)?;
@@ -221,7 +232,8 @@ impl BatchCall {
             let now = time::now();
             let mut counts = layer.batch_state().counts.lock();
             counts.waiting = counts.waiting.saturating_sub(1);
-            // The job has sent nothing during this wait, so the wait is no sign of health.
+            // The call sent nothing while it waited, so that time does not show that the service
+            // has recovered.
             counts.expiry.extend(now, TTL_FROM_END);
         }
     }
@@ -301,8 +313,9 @@ fn can_wait_for(rejection: &Rejection) -> bool {
     rejection.kind().entry().class == Class::Temporary && rejection.executed() == Executed::No
 }
 
-/// Returns true for a current overload whose retry the server forbids, as our server does if the
-/// overload has blocked the request's idempotency key. A 500 may be about a single item instead.
+/// Returns true for a current overload whose retry the server forbids. A mainstay server does that
+/// if the overload has blocked the request's idempotency key. A 500 does not count, because it may
+/// concern only one item.
 fn is_final_overload(failure: Failure) -> bool {
     let is_unavailable = failure.code().is_some_and(|code| code.get() == UNAVAILABLE);
     (failure.is_overload() || is_unavailable)
@@ -310,7 +323,8 @@ fn is_final_overload(failure: Failure) -> bool {
         && !failure.is_from_earlier_call()
 }
 
-/// Draws the end of a wait that begins at `from`.
+/// Returns the end of a random wait from `from`. The wait is at most `longest`, and at most half of
+/// the call's remaining time.
 fn random_wait_end<S>(
     longest: Duration,
     layer: &Shared<S>,

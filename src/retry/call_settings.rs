@@ -26,7 +26,7 @@ impl CallSettings {
         }
     }
 
-    /// Returns the settings that have this [`summary`](Self::summary).
+    /// Restores the settings from their [`summary`](Self::summary).
     #[inline]
     pub(super) fn of_summary(attempts: NonZeroU64) -> Self {
         Self {
@@ -38,7 +38,8 @@ impl CallSettings {
         }
     }
 
-    /// Returns the number of attempts, if the other settings have their defaults.
+    /// Returns the settings as one number, which a call can read with one atomic load. That number
+    /// is `attempts`. Returns `None` unless the other fields have their defaults.
     pub(super) fn summary(&self) -> Option<NonZeroU64> {
         NonZeroU64::new(self.attempts.into()).filter(|it| Self::of_summary(*it) == *self)
     }

@@ -30,7 +30,7 @@ pub struct RetryConfig {
     pub(crate) budget_reserve: Defaulted<u32>,
 }
 
-/// How a wait is drawn from the exponential backoff `e = min(max_delay, base_delay * factor^n)`,
+/// How a wait is chosen from the exponential backoff `e = min(max_delay, base_delay * factor^n)`,
 /// where `n` is 0 for the first retry.
 ///
 /// The formulas are those of Brooker, "Exponential Backoff and Jitter" (AWS, 2015). Without jitter,
@@ -48,7 +48,7 @@ pub enum Jitter {
     /// Uniform in `min(base_delay, max_delay / 3) ..= min(max_delay, 3 * s)`, where `s` is the
     /// previous wait, but at least the lower end of that range.
     ///
-    /// The limit applies before the draw, so waits do not cluster at `max_delay`. `factor` is not
+    /// The limit applies to the range, so waits do not cluster at `max_delay`. `factor` is not
     /// used.
     Decorrelated,
     /// Exactly `e`. For tests, and for a service with a single caller.
@@ -71,8 +71,9 @@ pub enum Nested {
 /// The failures after which a request is sent again although it is not
 /// [safe](super::Replay::is_safe), such as a POST.
 ///
-/// A request that did not run ([`Executed::No`](crate::Executed::No)) is always sent again. A status
-/// is no proof of that: a gateway can pass on the 429 of a later step, after an earlier step ran.
+/// A request that did not run ([`Executed::No`](crate::Executed::No)) is always sent again. A
+/// status does not prove that: a gateway can forward the 429 of a later step, after an earlier step
+/// ran.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -128,7 +129,7 @@ impl RetryConfig {
         /// Range: at least 1.
         pub const fn attempts(attempts: u32) = Defaulted::set;
 
-        /// The backoff before the first retry; jitter is drawn from it. Default: 50 ms.
+        /// The backoff before the first retry, before jitter is applied. Default: 50 ms.
         pub const fn base_delay(base_delay: Duration) = Defaulted::set => derive_from_bases;
 
         /// The backoff before the first retry after an [overload](crate::Failure::overload). It is
@@ -156,11 +157,11 @@ impl RetryConfig {
         /// The longest wait. A call is not retried if the service asks for a longer one.
         ///
         /// Default: 20 s, but at least `base_delay` and `base_overload`. With
-        /// [`Jitter::Decorrelated`] it is at least three times these. So if a longer base shall
-        /// grow, set this limit too.
+        /// [`Jitter::Decorrelated`] it is at least three times these. So if you set a long base and
+        /// want the backoff to grow, set this limit too.
         pub const fn max_delay(max_delay: Duration) = Defaulted::set;
 
-        /// How waits are spread. Default: [`Jitter::Full`].
+        /// How waits are randomised. Default: [`Jitter::Full`].
         pub const fn jitter(jitter: Jitter) = Defaulted::set => derive_from_bases;
 
         /// The age of a call after which no retry starts. Default: [`Duration::MAX`], no limit.
@@ -176,16 +177,16 @@ impl RetryConfig {
         /// [`Nested::PassThrough`].
         pub const fn nested(nested: Nested);
 
-        /// The maximum number of calls that wait instead of failing, as the calls of a
-        /// [batch](super#batch-mode) do. Default: 0, so every rejection ends its call.
+        /// The maximum number of calls that wait instead of failing. A value above zero turns on
+        /// [batch mode](super#batch-mode). Default: 0, so every rejection ends its call.
         pub const fn max_waiting(calls: u32) = Defaulted::set;
 
         /// The failures after which a request that is not safe is sent again. Default:
         /// [`Resend::Auto`].
         pub const fn resend(resend: Resend) = Defaulted::set;
 
-        /// The most retries, as a share of the calls of the last 10 s. Default: 20 %. See
-        /// [`WindowedBudget`](super::WindowedBudget).
+        /// The maximum number of retries, as a share of the calls of the last 10 s. Default: 20 %.
+        /// See [`WindowedBudget`](super::WindowedBudget).
         pub const fn budget_ratio(ratio: Ratio) = Defaulted::set;
 
         /// The retries that the budget always allows in each second. Default: 2.
@@ -195,13 +196,14 @@ impl RetryConfig {
         pub const fn budget_reserve(retries: u32) = Defaulted::set;
     }
 
-    /// Raises the defaults that would shorten a base that the user has set.
+    /// Raises the defaults of `base_overload` and `max_delay`, so that they do not shorten a base
+    /// that the user has set.
     pub(crate) const fn derive_from_bases(&mut self) {
         self.base_overload.derive_at_least(self.base_delay.get());
         let (usual, overload) = (self.base_delay.get(), self.base_overload.get());
         let is_usual_longer = usual.as_nanos() > overload.as_nanos();
         let base = if is_usual_longer { usual } else { overload };
-        // This is the longest first wait that the jitter can draw.
+        // This is the longest first wait that the jitter can produce.
         self.max_delay.derive_at_least(match self.jitter.get() {
             Jitter::Decorrelated => base.saturating_mul(3),
             Jitter::Full | Jitter::Equal | Jitter::None => base,

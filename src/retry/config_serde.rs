@@ -1,4 +1,4 @@
-//! The form of the retry's settings in files.
+//! Serialises and deserialises `RetryConfig`, as for settings files.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use crate::value::Ratio;
 use super::factor::Factor;
 use super::{Jitter, Nested, Resend, RetryConfig};
 
-/// A derive on the config itself could not compute the defaults that follow other settings.
+/// The serialised fields. A derive on `RetryConfig` itself could not compute the defaults that
+/// depend on other settings.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "RetryConfig", rename = "RetryConfig")]
 #[serde(default = "RetryConfig::default", deny_unknown_fields)]

@@ -133,8 +133,8 @@ impl RetryCounters {
 
 /// Whether the budget has recently denied a retry.
 ///
-/// An overloaded budget still allows single retries. The exhaustion is therefore over only when a
-/// retry is allowed after a quiet time without any denied retry.
+/// An exhausted budget still allows occasional retries. It therefore counts as recovered only when
+/// it allows a retry after `RECOVERY_TIME` without a denial.
 #[derive(Debug, Default)]
 struct BudgetExhaustion {
     last_denial: Option<Instant>,

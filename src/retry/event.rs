@@ -1,4 +1,4 @@
-//! Describes a retry to the closure of the user.
+//! The event that the `on_retry` closure receives.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -24,7 +24,8 @@ impl RetryEvent<'_> {
         self.attempt
     }
 
-    /// Returns the wait before that attempt. An outage can delay a [batch](super#batch-mode) further.
+    /// Returns the wait before that attempt. In [batch mode](super#batch-mode), an outage can
+    /// extend the wait.
     pub const fn wait(&self) -> Duration {
         self.wait
     }

@@ -58,7 +58,7 @@ impl fmt::Debug for Factor {
     }
 }
 
-/// A whole factor is a `u32`, as in the settings that earlier releases have stored.
+/// A whole factor is serialised as a `u32`, as in the settings that earlier releases have stored.
 #[cfg(feature = "serde")]
 mod serde_impls {
     use std::fmt;

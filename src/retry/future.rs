@@ -46,8 +46,8 @@ enum State<F, T, S, Req, K, R, X> {
     Rejected(Option<Rejection>),
 }
 
-/// A call that an outer layer retries. `inner` comes first, so that it is dropped before the call
-/// is counted.
+/// A call that is only forwarded, because this layer is disabled or an outer layer retries it.
+/// `inner` comes first, so that it is dropped before the call is counted.
 #[pin_project]
 struct Forwarded<F, S, K> {
     #[pin]
@@ -57,7 +57,8 @@ struct Forwarded<F, S, K> {
     cutoff: DeadlineTimer,
 }
 
-/// `stage` comes first, so that the attempt is dropped before the call is counted.
+/// A call that this layer may retry. `stage` comes first, so that the attempt is dropped before the
+/// call is counted.
 #[pin_project]
 struct Call<F, T, S, Req, K, R, X> {
     #[pin]

@@ -92,7 +92,8 @@ impl<S> Shared<S> {
         }
     }
 
-    /// Returns false for the default budget, which does not limit jobs.
+    /// Returns true if the user has set a budget, or changed a `budget_` setting. Only such a
+    /// budget applies in batch mode.
     pub(super) fn is_budget_set(&self) -> bool {
         self.is_budget_set || self.settings().get().changed_budget_setting().is_some()
     }
@@ -274,7 +275,7 @@ handle! {
     pub struct RetryHandle(Arc<LayerState>);
 
     /// Replaces the settings. Running calls keep `attempts`, `max_elapsed` and `nested`, and
-    /// whether they belong to a job. The other settings apply to them from their next failure.
+    /// whether they are in batch mode. The other settings apply to them from their next failure.
     pub fn reconfigure(RetryConfig);
 }
 
@@ -285,7 +286,8 @@ struct LayerState {
     counters: RetryCounters,
     batch_state: BatchState,
     has_quota: Toggle,
-    /// The budget that follows the settings. It is gone if [`RetryLayer::budget`] has replaced it.
+    /// The budget that the `budget_` settings configure. It is dropped if [`RetryLayer::budget`]
+    /// has replaced it.
     budget: Weak<WindowedBudget>,
     has_own_budget: Toggle,
     stack_deadline: StackDeadline,
@@ -347,7 +349,8 @@ impl LayerControl for RetryHandle {
     }
 
     fn is_evictable(&self, _: Duration, _: Instant) -> bool {
-        // The window of the default budget is shorter than the idle time.
+        // The window of the default budget is shorter than the idle time, so an idle layer has no
+        // state to keep.
         true
     }
 

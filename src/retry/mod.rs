@@ -132,56 +132,41 @@
 //! before the wait, and refunds a retry that it does not send.
 //!
 //! # Batch mode
-//! A rejection by an inner layer, such as an open circuit breaker, normally ends a call at once. A
-//! loop over many items would then fail all of them within moments. In *batch mode*, calls wait
-//! instead. A [`max_waiting`](RetryConfig::max_waiting) above zero turns it on, and so does a
-//! stack's `Preset::Batch`. A *worker* is a task or future of yours that sends one item after
-//! another.
+//! In *batch mode*, calls wait instead of failing. A [`max_waiting`](RetryConfig::max_waiting)
+//! above zero turns it on, and so does a stack's `Preset::Batch`.
+//! [The guide](crate::guide::batch_mode) has examples and reasons. These are the exact rules.
 //!
 //! **After a rejection** by a circuit breaker, bulkhead, rate limit, quota or throttle, the call
-//! waits and then tries again. The request has not run, so this is safe for every request, and uses
-//! no attempt.
+//! waits and tries again. This is safe for every request, and uses no attempt.
 //!
-//! - The call waits for the rejection's `retry_after`, plus a random time. That time is at most
-//!   250 ms after the first rejection. Its maximum grows by 250 ms with each further rejection, up
-//!   to 20 s. So the load returns gradually after a long wait.
-//! - Only the [`Deadline`](crate::Deadline) and `max_elapsed` limit the total wait. Without them, a
-//!   circuit that is forced open pauses the batch.
-//! - If one of these limits comes before the end of `retry_after`, the call waits until that limit,
-//!   and then fails. If it failed at once, all remaining items would fail at once too.
+//! - The wait is the rejection's `retry_after`, plus a random time of up to 250 ms. That maximum
+//!   grows by 250 ms with each further rejection, up to 20 s.
+//! - Only the [`Deadline`](crate::Deadline) and `max_elapsed` limit the total wait. If a limit
+//!   comes before the end of `retry_after`, the call waits until that limit, and then fails.
 //! - The call fails at once if `max_waiting` calls already wait, or if `retry_after` is above
 //!   `max_delay`.
 //!
 //! **After a failed attempt,** the call is retried as usual, and runs at most `attempts` times.
 //!
-//! - The default budget does not apply, because the number of workers limits the load. A
-//!   [budget that you set](RetryLayer::budget) applies.
-//! - If the service asks for a wait, the call adds its backoff to that wait.
-//! - A call that cannot be sent again, such as a POST without an idempotency key, fails. It returns
-//!   its failure only after the wait that the service asked for, so that the worker's next item
-//!   does not fail too.
+//! - The default budget does not apply, because the number of workers (your tasks that send calls)
+//!   limits the load. A [budget that you set](RetryLayer::budget) applies.
+//! - If the service asks for a wait, the call adds its backoff to that wait. A call that cannot be
+//!   sent again returns its failure only after the requested wait.
 //!
-//! **The layer assumes an outage** once the first attempts of 10 calls have failed, and no attempt
-//! has succeeded in between. It then slows the retries, so that each call's attempts last longer.
+//! **An outage starts** when the first attempts of 10 calls have failed, and no attempt has
+//! succeeded in between.
 //!
 //! - The first retry of a call is sent as usual. Each later retry gets a further random delay, of
-//!   up to 10 s times the number of other waiting calls. So all calls together send about one such
-//!   retry every 5 s.
+//!   up to 10 s times the number of other waiting calls.
 //! - A call that cannot be sent again gets such a delay before it returns its failure. So does an
-//!   overload or `UNAVAILABLE` that forbids retries, such as a 429 with `x-should-retry: false`.
-//!   The response for an old idempotency key is not delayed.
+//!   overload or `UNAVAILABLE` that forbids retries, unless it is the response for an old
+//!   idempotency key.
 //! - No delay is longer than half of the call's remaining time.
-//! - Calls still use up their attempts, only slowly. In a long outage, up to one item fails every
-//!   `attempts` × 5 s.
-//! - Ten consecutive items that always fail look like an outage, and slow the batch in the same
-//!   way.
+//! - Retries still use attempts. In a long outage, up to one call fails every `attempts` × 5 s.
+//! - An outage that has lasted for `max_delay` no longer delays calls.
 //!
 //! **The outage ends** when any attempt succeeds. Each waiting call then continues within 20 s. The
 //! outage also ends if a new call begins after 25 s in which no call has failed or waited.
-//!
-//! An outage that has lasted for `max_delay` no longer delays calls. So a batch ends even if the
-//! service never recovers: each item then uses up its attempts, as fast as its backoff and the
-//! circuit breaker allow.
 //!
 //! # Nested retries
 //! During each attempt, inner layers can read the current [`Attempt`](crate::Attempt): its number,

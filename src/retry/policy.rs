@@ -6,8 +6,8 @@
 //! - I3: a request that is not safe to run twice is retried only if it did not run.
 //! - I4: no retry is sent earlier than the service asked for. Callers that were asked to wait do
 //!   not all return at once.
-//! - I5: no wait for a retry starts that would end at or after the deadline or `max_elapsed`, or
-//!   that never ends. No retry is sent at or after these instants.
+//! - I5: a wait for a retry starts only if it ends, and ends before the deadline and `max_elapsed`.
+//!   No retry is sent at or after these instants.
 //! - I6: each call records whether an attempt before the last one may have run.
 
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub(super) struct RetryState {
     /// The last backoff, and the number of backoffs since the service last asked for a wait.
     delay: Duration,
     backoffs: u32,
-    /// True if the backoff also grows while the service asks for waits.
+    /// True in batch mode, where the backoff also grows while the service asks for waits.
     pub(super) is_batch: bool,
 }
 
@@ -148,7 +148,7 @@ impl RetryState {
             let (jitter, backoffs) = self.jitter_after_pushback(config, requested, rng);
             let at = self.end_of_wait(requested.saturating_add(jitter), now);
             return Ok(PlannedWait {
-                // If the spread would miss the deadline, retry as early as the service allows.
+                // If the jitter would miss the deadline, retry as early as the service allows.
                 at: at.unwrap_or(earliest),
                 delay: Duration::ZERO,
                 backoffs,
@@ -163,15 +163,15 @@ impl RetryState {
         })
     }
 
-    /// Returns the random time to add to the wait that the service `asked` for, and the new value
-    /// of `backoffs`.
+    /// Returns the random time to add to the `requested` wait, and the new value of `backoffs`.
     fn jitter_after_pushback(
         &self,
         config: &RetryConfig,
         requested: Duration,
         rng: &Rng,
     ) -> (Duration, u32) {
-        // The workers of a job compete for what the service allows, so their spread must grow.
+        // In batch mode, all workers get the same `Retry-After`, so the jitter grows with each
+        // retry to separate them.
         if self.is_batch {
             let jitter = backoff::with_jitter(config, self.backoffs, true, self.delay, rng);
             (jitter, self.backoffs.saturating_add(1))
@@ -204,7 +204,7 @@ impl RetryState {
         }
     }
 
-    /// Returns how long to wait for readiness, starting at `now`. `None` means no limit.
+    /// Returns the end of a wait for readiness that starts at `now`. `None` means no limit.
     pub(super) fn ready_by(&self, ready_max: Duration, now: Instant) -> Option<Instant> {
         time::sooner(time::after(now, ready_max), self.time_limit())
     }

@@ -179,7 +179,8 @@ impl<R> RetryLayer<ByCode, R, RequestContext> {
     }
 }
 
-/// A `u16`, a `StatusCode`, or a reference to one. With `Into<u16>`, literals would need a suffix.
+/// A `u16`, a `StatusCode`, or a reference to one. With a bound of `Into<u16>`, number literals
+/// would need a type suffix.
 #[diagnostic::on_unimplemented(message = "a status is a `u16` or an `http::StatusCode`")]
 pub trait AsStatus {
     fn as_status(&self) -> u16;

@@ -35,10 +35,10 @@ pub(super) struct Retrier<S, Req, K, R, X> {
     pub(super) replay: R,
     pub(super) context: X,
     pub(super) tried: TriedEndpoints,
-    /// The failure of the newest attempt that was retried. It becomes the source of a rejection.
+    /// The failure of the latest attempt that was retried. It becomes the source of a rejection.
     pub(super) last_failure: Option<Arc<dyn StdError + Send + Sync>>,
     pub(super) cutoff: DeadlineTimer,
-    /// Not in the guard, so that a call writes it straight into its future.
+    /// Kept outside the guard, so that `call` builds it directly in the future, without a copy.
     pub(super) state: RetryState,
     pub(super) guard: RetryGuard<S>,
 }
@@ -54,7 +54,7 @@ pub(super) struct Wait<T, S> {
 }
 
 enum Phase<S> {
-    /// Holds the instant until which an outage delays a job's attempt.
+    /// Waits for the timer. In batch mode, this holds the end of the delay that an outage adds.
     Sleeping(Option<Instant>),
     /// The service for the next attempt. `None` once the attempt is sent or the call has ended.
     Readying(Option<S>),
@@ -92,7 +92,8 @@ where
         }
     }
 
-    /// Classifies a result. The user's list of statuses and a balancer can make it a failure.
+    /// Classifies a result. It also counts as a failure if the user has listed its status, or if a
+    /// balancer fails over because of it.
     #[inline]
     pub(super) fn outcome(&mut self, result: &AttemptResult<S, Req>) -> Outcome {
         let mut outcome = self.classify.classify(result.as_ref());
@@ -114,7 +115,8 @@ where
         match (outcome, self.classify.failure_if_listed(response, statuses)) {
             (Outcome::Failure(failure), Some(_)) if failure.is_transient() => outcome,
             (_, Some(listed)) => Outcome::Failure(listed),
-            // The list excludes failures by their status, which two of `ByCode`'s failures lack.
+            // The list filters failures by their status. Two failures of `ByCode` have no status,
+            // so it is added here.
             (Outcome::Failure(failure), None) if failure.code().is_none() => {
                 let status = self.classify.response_status(response);
                 Outcome::Failure(status.map_or(failure, |status| failure.with_code(status)))
@@ -123,9 +125,11 @@ where
         }
     }
 
-    /// Handles the result of an attempt. Returns the timer of the wait if the call is retried,
-    /// which the budget has then allowed, or if a job pauses.
-    /// Returns `None` if the call ends with `result`.
+    /// Handles the result of an attempt. Returns the timer of the wait that follows, or `None` if
+    /// the call ends with `result`.
+    ///
+    /// A call waits for a retry that the budget has allowed. In batch mode, it may also wait for
+    /// admission, or pause before it ends.
     #[inline]
     pub(super) fn on_result(
         &mut self,
@@ -142,7 +146,8 @@ where
         }
     }
 
-    /// Ends the call, unless it belongs to a job and a layer may admit it later.
+    /// Handles a result that the classifier ignores, such as a rejection by an inner layer. In
+    /// batch mode, the call may wait and try again. Otherwise it ends.
     #[cold]
     fn on_ignored(&mut self, result: &mut AttemptResult<S, Req>) -> Option<Timer> {
         let rejection = result.as_ref().err().and_then(StackError::rejection);
@@ -168,7 +173,8 @@ where
         let safety = self.safety(failure);
         self.tried.avoid_latest();
         let failure = match (self.tried.skips_wait(), failure.requested_pushback()) {
-            // The balancer has another tier, to which this wait does not apply.
+            // The next attempt goes to another tier of the balancer, so it need not obey this
+            // endpoint's wait.
             (true, Pushback::After(_)) => failure.with_pushback(Pushback::None),
             _ => failure,
         };
@@ -212,7 +218,8 @@ where
 
     /// Drops the result of the previous attempt, and keeps its error or a description of it.
     fn keep_failure(&mut self, last: AttemptResult<S, Req>) {
-        // A job also waits after a rejection, which is no failure of the service.
+        // In batch mode, a call also waits after a rejection, which is not a failure of the
+        // service.
         let is_retry = self.guard.is_retry_due();
         let Some(failure) = self.state.attempt().previous().filter(|_| is_retry) else {
             return;
@@ -224,7 +231,8 @@ where
         };
         let rejection = last.as_ref().err().and_then(StackError::rejection);
         let error: BoxError = match rejection {
-            // A classifier can retry an open circuit, which must not hide the failure before it.
+            // A classifier can make an open circuit's rejection retryable. That rejection must not
+            // replace the earlier failure.
             Some(rejection) if rejection.executed() == Executed::No => return,
             Some(rejection) => rejection.clone().into(),
             None => Cause::of(&last, failure, &self.classify).to_string().into(),
@@ -232,7 +240,7 @@ where
         self.last_failure = Some(error.into());
     }
 
-    /// Counts why the call is not retried, and notes the reason on the response.
+    /// Counts why the call is not retried, and stores the reason in the response.
     fn stop(&self, why: Stop, result: &mut AttemptResult<S, Req>) {
         self.guard.record_stop(why);
         if let Ok(response) = result {
@@ -308,8 +316,8 @@ where
         Poll::Ready(Err(self.give_up(stop, wait.last.take())))
     }
 
-    /// Called while the service is not ready. Returns `Ready` with the reason once that has lasted
-    /// too long.
+    /// Limits the wait for readiness. Returns the reason to stop once the service has been unready
+    /// for too long.
     fn poll_unready(&self, mut timer: Pin<&mut Timer>, cx: &mut Context<'_>) -> Poll<Stop> {
         if !timer.is_armed() {
             let ready_max = *self.guard.shared().settings().get().ready_max;
@@ -330,7 +338,8 @@ where
         if self.state.may_have_run() {
             count_resend();
         }
-        // As for the first attempt. This future may be polled outside the caller's scope.
+        // Sets the task's context, as for the first attempt. This future may be polled outside the
+        // caller's deadline scope.
         let _deadline = enter_deadline(self.state.deadline());
         let _entered = enter_attempt(attempt);
         let sent = service.call(request);
@@ -338,8 +347,8 @@ where
         sent
     }
 
-    /// Adds the earlier attempts to a final rejection: whether they can have run, and the newest
-    /// failure. The caller reads the rejection as a statement about the whole call.
+    /// Updates a final rejection with whether an earlier attempt may have run, and with the latest
+    /// failure as its source. The caller reads the rejection as a statement about the whole call.
     pub(super) fn add_earlier_attempts(&mut self, error: S::Error) -> S::Error {
         let was_retried = self.state.attempt().number() > 1;
         let Some(last) = error.rejection() else {
@@ -367,8 +376,8 @@ where
         }
     }
 
-    /// Replaces an error of tower's layers that reports that nothing ran, if an earlier attempt may
-    /// have run.
+    /// Replaces an error that implies that the request did not run, if an earlier attempt may have
+    /// run. This covers tower's `Overloaded`, and a rejection inside a boxed error.
     fn mark_possibly_executed(&mut self, error: S::Error, was_retried: bool) -> S::Error {
         if !was_retried || !self.state.may_have_run() {
             return error;
@@ -394,7 +403,7 @@ where
             Err(self.guard.reject(kind, Executed::Unknown).into())
         });
         self.stop(why, &mut last);
-        // Only failures are retried, so the last result is one.
+        // Only failures are retried, so the last result is a failure.
         self.guard.close(End::Error);
         last
     }
