@@ -278,7 +278,7 @@ fn limit_stays_in_its_range() {
     let mut rule = Gradient::new(8, 1);
     assert_eq!(rule.limit(), 1);
     rule.set_range(1, u32::MAX);
-    rule.widen();
+    rule.double_limit();
     assert_eq!(rule.limit(), u32::MAX);
     record(&mut rule, 1, Signal::Overload);
     rule.set_range(30, 50);
