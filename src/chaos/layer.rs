@@ -35,7 +35,7 @@ pub(super) struct Shared {
     may_be_running: Toggle,
     injected: Lock<u64>,
     has_response: bool,
-    tables: FileOverrides<ChaosConfig>,
+    file_overrides: FileOverrides<ChaosConfig>,
     calls: Calls,
     faults: [(Fault, Counter); 5],
 }
@@ -136,7 +136,9 @@ impl<M> ChaosLayer<M> {
             may_be_running: Toggle::new(false),
             injected: Lock::new(0),
             has_response,
-            tables: FileOverrides::new(|it| if it.enabled { Ratio::ONE } else { Ratio::ZERO }),
+            file_overrides: FileOverrides::new(
+                |it| if it.enabled { Ratio::ONE } else { Ratio::ZERO },
+            ),
             faults: Fault::ALL.map(counter),
             calls: Calls::new(labels, &[Kind::Injected]),
         });
@@ -239,7 +241,7 @@ impl LayerControl for ChaosHandle {
     }
 
     fn file_overrides(&self) -> Option<&FileOverrides<ChaosConfig>> {
-        Some(&self.shared.tables)
+        Some(&self.shared.file_overrides)
     }
 
     /// Makes this experiment end no later than that of `other`. Otherwise each new key would start

@@ -29,7 +29,7 @@ pub(crate) struct TriedEndpoints {
     /// True if the wait that `latest` has requested does not apply to the next attempt.
     skips_wait: bool,
     /// The status from `latest` that caused a failover to another endpoint, or zero.
-    moved_by: u16,
+    failover_status: u16,
 }
 
 impl TriedEndpoints {
@@ -83,7 +83,7 @@ impl TriedEndpoints {
     /// Records the endpoint of an attempt. `next_tier` is set if the call can fail over, after a
     /// requested wait or a status that `failover_on` lists. `listed` is that status.
     pub(crate) fn record(&mut self, id: u32, next_tier: Option<u8>, listed: Option<u16>) {
-        self.moved_by = next_tier.and(listed).unwrap_or(0);
+        self.failover_status = next_tier.and(listed).unwrap_or(0);
         self.latest = id;
         self.skips_wait = next_tier.is_some();
         self.first_tier = self.first_tier.max(next_tier.unwrap_or(0));
@@ -98,10 +98,10 @@ impl TriedEndpoints {
         outcome: Outcome,
         status: impl FnOnce() -> Option<u16>,
     ) -> Outcome {
-        match std::mem::take(&mut self.moved_by) {
-            moved_by @ 1.. if status() == Some(moved_by) => {
+        match std::mem::take(&mut self.failover_status) {
+            failover_status @ 1.. if status() == Some(failover_status) => {
                 let failure = Failure::transient().with_executed(Executed::No);
-                Outcome::Failure(failure.with_code(moved_by))
+                Outcome::Failure(failure.with_code(failover_status))
             }
             _ => outcome,
         }

@@ -19,11 +19,11 @@ const SLOTS: usize = 12;
 pub(crate) struct DryRun {
     is_on: Toggle,
     /// Empty until the first dry run. This saves memory where each key has its own stack.
-    record: OnceLock<Box<Record>>,
+    state: OnceLock<Box<State>>,
 }
 
 #[derive(Debug)]
-struct Record {
+struct State {
     labels: Labels,
     counters: Vec<(Kind, Counter)>,
     began: Instant,
@@ -42,7 +42,7 @@ impl DryRun {
     pub(crate) fn new() -> Self {
         Self {
             is_on: Toggle::new(false),
-            record: OnceLock::new(),
+            state: OnceLock::new(),
         }
     }
 
@@ -57,8 +57,8 @@ impl DryRun {
             );
             (*kind, counter)
         };
-        self.record.get_or_init(|| {
-            Box::new(Record {
+        self.state.get_or_init(|| {
+            Box::new(State {
                 labels: labels.clone(),
                 counters: kinds.iter().map(counter).collect(),
                 began: time::now(),
@@ -92,30 +92,30 @@ impl DryRun {
             calls: 0,
             would_reject: 1,
         });
-        let Some(record) = self.record.get() else {
+        let Some(state) = self.state.get() else {
             return;
         };
-        if let Some((_, counter)) = record.counters.iter().find(|(each, _)| *each == kind) {
+        if let Some((_, counter)) = state.counters.iter().find(|(each, _)| *each == kind) {
             counter.increment(1);
         }
-        would_have_rejected(&record.labels, kind, key);
+        would_have_rejected(&state.labels, kind, key);
     }
 
     /// Returns the counts of the last minute, or `None` if the layer is not in a dry run.
     pub(crate) fn last_minute(&self, now: Instant) -> Option<DryRunCounts> {
-        let record = self.record.get().filter(|_| self.is_on())?;
-        Some(record.window.lock().sum(record.slot(now)))
+        let state = self.state.get().filter(|_| self.is_on())?;
+        Some(state.window.lock().sum(state.slot(now)))
     }
 
     fn add(&self, counts: DryRunCounts) {
-        if let Some(record) = self.record.get() {
-            let slot = record.slot(time::now());
-            record.window.lock().add(slot, counts);
+        if let Some(state) = self.state.get() {
+            let slot = state.slot(time::now());
+            state.window.lock().add(slot, counts);
         }
     }
 }
 
-impl Record {
+impl State {
     fn slot(&self, now: Instant) -> u64 {
         let seconds = now.saturating_duration_since(self.began).as_secs();
         seconds.checked_div(SLOT.as_secs()).unwrap_or(0)

@@ -25,7 +25,7 @@ pub(super) struct Shared {
     calls: Calls,
     /// Locked while the settings change.
     off_share: Lock<Gauge>,
-    tables: FileOverrides<SwitchConfig>,
+    file_overrides: FileOverrides<SwitchConfig>,
     /// The header names that were passed to `by_header`.
     pub(super) user_headers: Lock<BTreeSet<String>>,
 }
@@ -76,7 +76,7 @@ impl Switch {
         let shared = ShardedArc::new(Shared {
             settings: Settings::new(SwitchConfig::default()),
             salt,
-            tables: FileOverrides::new(SwitchConfig::effective_share),
+            file_overrides: FileOverrides::new(SwitchConfig::effective_share),
             user_headers: Lock::default(),
             off_share: Lock::new(labels.gauge("mainstay_switch_off_share", text)),
             calls: Calls::new(labels, &[Kind::SwitchedOff, Kind::DeadlineExceeded]),
@@ -131,7 +131,7 @@ impl LayerControl for Switch {
     }
 
     fn file_overrides(&self) -> Option<&FileOverrides<SwitchConfig>> {
-        Some(&self.shared.tables)
+        Some(&self.shared.file_overrides)
     }
 
     /// A switch that is off must not be evicted, because a new stack for the same key could have

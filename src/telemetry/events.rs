@@ -315,7 +315,7 @@ mod tests {
             event(
                 &labels,
                 "answered an error that is no refusal",
-                format_args!("{foreign}"),
+                format_args!("{untrusted}"),
             );
         });
         let log = log.0.lock().unwrap();
