@@ -120,7 +120,7 @@ pub(super) fn derive_for_stack(
     for config in &mut *configs {
         match config {
             PartConfig::Deadline(deadline) => {
-                deadline.total.derive(|total| total.max(explicit_limit))
+                deadline.total.derive(|total| total.max(explicit_limit));
             }
             PartConfig::Retry(retry) => retry.derive_from_bases(),
             _ => {}

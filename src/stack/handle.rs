@@ -217,11 +217,11 @@ impl StackHandle {
                 .filter(|layer_id| layer_id.kind == wanted.kind)
                 .collect();
             let own = layer_ids.last().map_or(wanted, |last| wanted.min(*last));
-            let later_ids = layer_ids
+            let following = layer_ids
                 .into_iter()
                 .filter(|layer_id| shares_tables && *layer_id > own);
             assigned.extend(
-                later_ids
+                following
                     .chain([own])
                     .map(|layer_id| (layer_id, config.clone())),
             );

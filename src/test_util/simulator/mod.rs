@@ -40,6 +40,7 @@
 //! - [`search`] runs the cluster with many seeds.
 //! - A [`Failure`] contains the seed, all options, the last events, and the kinds of fault that
 //!   cause it.
+//!
 //! *True time* is the simulator's own time. The clock of each node may differ from it.
 //!
 //! | Fault | Option |
