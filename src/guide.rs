@@ -327,6 +327,7 @@ pub mod caching {}
     doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
     doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
     doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
     doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
     cfg_attr(
         docsrs,
