@@ -25,12 +25,12 @@ use crate::value::{Name, Rng};
 use super::config::BreakerConfig;
 use super::half_open::{ProbeId, ProbeResult};
 use super::hung_calls::Cancellation;
-use super::log::{CircuitLog, Facts};
-use super::open_duration::BadResult;
+use super::log::{CircuitLog, OpeningReason};
+use super::open_duration::FailedOrSlow;
 use super::permit::{Permit, Role};
 use super::policy::Policy;
-use super::policy::outage::Failed;
-use super::report::{KINDS, Reports};
+use super::policy::outage::FailedCall;
+use super::report::{REJECTION_KINDS, Reports};
 use super::shards::Shards;
 use super::state::{AdmittedAs, BreakerSnapshot, Epoch, Mode, Rejected, State, Transition};
 use super::window::{Counts, Sample};
@@ -44,7 +44,7 @@ pub(super) struct Circuit {
     log: CircuitLog,
     pub(super) stack_deadline: StackDeadline,
     /// Follows [`Policy::is_dry_run`].
-    pub(super) trial: DryRun,
+    pub(super) dry_run: DryRun,
 }
 
 /// The failure of a call.
@@ -76,10 +76,10 @@ impl Circuit {
         config.validate()?;
         let policy = Policy::new(config);
         let reports = Reports::new(name);
-        let trial = DryRun::new();
+        let dry_run = DryRun::new();
         if policy.config.trial {
-            trial.prepare(reports.calls.labels(), &KINDS);
-            trial.turn(policy.is_dry_run());
+            dry_run.prepare(reports.calls.labels(), &REJECTION_KINDS);
+            dry_run.turn(policy.is_dry_run());
         }
         Ok(Self {
             shards: Shards::new(&policy.config, policy.phase(), now),
@@ -88,7 +88,7 @@ impl Circuit {
             stale: AtomicU64::new(0),
             log: CircuitLog::new(),
             reports,
-            trial,
+            dry_run,
             stack_deadline: StackDeadline::default(),
         })
     }
@@ -100,22 +100,22 @@ impl Circuit {
         reason = "a permit that is returned in memory must be copied"
     )]
     pub(super) fn admit(&self, now: Instant) -> Result<Permit, Rejected> {
-        let scope = self.reports.calls.labels();
-        self.log.observe_call(scope, &self.shards, now);
+        let labels = self.reports.calls.labels();
+        self.log.observe_call(labels, &self.shards, now);
         let admission = match self.shards.admit(now) {
             Some(Ok(permit)) => return Ok(permit),
             Some(Err(rejected)) => Err(rejected),
             None => self.admit_by_policy(now),
         };
-        if admission.is_err() && !self.trial.is_on() {
+        if admission.is_err() && !self.dry_run.is_on() {
             self.shards.count_rejection();
         }
         admission
     }
 
     /// Returns the permit of a call that passes only because of a trial.
-    pub(super) fn let_pass(&self, now: Instant) -> Permit {
-        Permit::new(Epoch::FIRST, Role::Unadmitted, self.shards.nanos(now))
+    pub(super) fn dry_run_permit(&self, now: Instant) -> Permit {
+        Permit::new(Epoch::FIRST, Role::DryRun, self.shards.nanos(now))
     }
 
     /// Returns whether a call would be admitted. A closed circuit takes no lock and reads no clock.
@@ -149,10 +149,10 @@ impl Circuit {
 
     #[cold]
     fn admit_by_policy(&self, now: Instant) -> Result<Permit, Rejected> {
-        let draw = self.draw();
+        let random = self.random_bits();
         let mut policy = self.policy.lock();
-        let opened = self.look_for_slow_calls(&mut policy, now, draw);
-        let expired = policy.expire(now, draw);
+        let opened = self.look_for_slow_calls(&mut policy, now, random);
+        let expired = policy.expire(now, random);
         let (admission, admitted) = policy.admit(now);
         let epoch = policy.phase().epoch;
         self.publish(policy, [opened.or(expired), admitted]);
@@ -168,9 +168,9 @@ impl Circuit {
 
     #[cold]
     fn check_by_policy(&self, now: Instant) -> Result<(), Rejected> {
-        let draw = self.draw();
+        let random = self.random_bits();
         let mut policy = self.policy.lock();
-        let expired = policy.expire(now, draw);
+        let expired = policy.expire(now, random);
         let admission = policy.would_admit(now);
         self.publish(policy, [expired, None]);
         admission
@@ -178,25 +178,30 @@ impl Circuit {
 
     /// Records the result of an admitted call.
     #[inline]
-    pub(super) fn settle(&self, permit: &Permit, failure: Option<Failure>, now: Instant) {
+    pub(super) fn record(&self, permit: &Permit, failure: Option<Failure>, now: Instant) {
         let fault = failure.map(|failure| Fault {
             failure,
             is_timeout: false,
             cause: None,
         });
-        self.settle_as(permit, fault, now);
+        self.record_with_details(permit, fault, now);
     }
 
     /// Records the result of an admitted call, with the details of a failure.
     #[inline]
-    pub(super) fn settle_as(&self, permit: &Permit, fault: Option<Fault<'_>>, now: Instant) {
+    pub(super) fn record_with_details(
+        &self,
+        permit: &Permit,
+        fault: Option<Fault<'_>>,
+        now: Instant,
+    ) {
         match permit.role {
             Role::Call(_) => {}
-            Role::Probe(probe) => return self.settle_probe(permit, probe, fault, now),
-            Role::Unadmitted => return,
+            Role::Probe(probe) => return self.record_probe(permit, probe, fault, now),
+            Role::DryRun => return,
         }
         match self.shards.record(permit, fault.is_some(), now) {
-            None => self.settle_late(permit, fault.is_none(), now),
+            None => self.record_late_call(permit, fault.is_none(), now),
             Some(sample) if sample.failed || sample.slow => {
                 self.evaluate(permit, sample, fault, now);
             }
@@ -207,14 +212,14 @@ impl Circuit {
     /// Ends an admitted call that was cancelled by its caller.
     #[cold]
     pub(super) fn cancel(&self, permit: &Permit, how: Cancellation, now: Instant) {
-        if permit.role == Role::Unadmitted {
+        if permit.role == Role::DryRun {
             return;
         }
         let age = self.age(permit, now);
         let is_timeout = how.is_timeout(age, self.stack_deadline.total());
         let is_failure = is_timeout || {
             let mut policy = self.policy.lock();
-            policy.evidence.observe(self.shards.take_activity());
+            policy.detector.observe(self.shards.take_activity());
             policy.counts_cancelled(how, age, now)
         };
         if !is_failure {
@@ -225,16 +230,16 @@ impl Circuit {
             is_timeout,
             cause: Some(&"the caller stopped waiting"),
         };
-        self.settle_as(permit, Some(fault), now);
+        self.record_with_details(permit, Some(fault), now);
     }
 
     /// Returns how a call counts that got the failure of an earlier call.
     #[cold]
-    pub(super) fn stale_outcome(&self, permit: &Permit, now: Instant) -> Outcome {
+    pub(super) fn old_key_outcome(&self, permit: &Permit, now: Instant) -> Outcome {
         let Role::Probe(probe) = permit.role else {
             return Outcome::Ignored;
         };
-        self.policy.lock().stale_outcome(permit.epoch, probe, now)
+        self.policy.lock().old_key_outcome(permit.epoch, probe, now)
     }
 
     /// Ends an admitted call without a result.
@@ -242,12 +247,12 @@ impl Circuit {
         let probe = match permit.role {
             Role::Call(_) => return self.shards.release(permit),
             Role::Probe(probe) => probe,
-            Role::Unadmitted => return,
+            Role::DryRun => return,
         };
         self.reports.probe_ended();
-        let draw = self.draw();
+        let random = self.random_bits();
         let mut policy = self.policy.lock();
-        let expired = policy.expire(now, draw);
+        let expired = policy.expire(now, random);
         let is_slot_free = policy.release(permit.epoch, probe);
         self.publish(policy, [expired, None]);
         if is_slot_free {
@@ -257,7 +262,7 @@ impl Circuit {
 
     /// Fixes the age of a call at its response, which does not settle the call yet. The call
     /// can no longer become slow.
-    pub(super) fn defer_settlement(&self, permit: &mut Permit, now: Instant) {
+    pub(super) fn defer_recording(&self, permit: &mut Permit, now: Instant) {
         permit.respond(self.shards.nanos(now));
         if let Role::Call(Some(period)) = permit.role {
             self.shards.respond(permit.epoch, period);
@@ -271,7 +276,7 @@ impl Circuit {
     }
 
     #[cold]
-    fn settle_probe(
+    fn record_probe(
         &self,
         permit: &Permit,
         probe: ProbeId,
@@ -280,22 +285,24 @@ impl Circuit {
     ) {
         self.reports.probe_ended();
         let took = self.age(permit, now);
-        let draw = self.draw();
+        let random = self.random_bits();
         if fault.is_some() {
             self.log.count_failure();
         }
         let mut policy = self.policy.lock();
-        let bad = BadResult::new(fault.map(|it| it.failure), policy.config.is_slow(took));
-        if bad.is_some() && policy.is_probing_since(permit.epoch) {
-            self.record_bad(&mut policy, permit, fault, now);
+        let failed_or_slow =
+            FailedOrSlow::new(fault.map(|it| it.failure), policy.config.is_slow(took));
+        if failed_or_slow.is_some() && policy.is_probing_since(permit.epoch) {
+            self.record_failed_or_slow(&mut policy, permit, fault, now);
         }
-        let expired = policy.expire(now, draw);
+        let expired = policy.expire(now, random);
         let held = permit.held(self.shards.nanos(now));
-        let (result, settled) = policy.settle(permit.epoch, probe, bad, held, now, draw);
+        let (result, decided) =
+            policy.record_probe(permit.epoch, probe, failed_or_slow, held, now, random);
         if result == ProbeResult::Passed {
-            policy.evidence.record_successes(1, took);
+            policy.detector.record_successes(1, took);
         }
-        self.publish(policy, [expired, settled]);
+        self.publish(policy, [expired, decided]);
         if result == ProbeResult::Late {
             self.count_stale();
         }
@@ -303,11 +310,11 @@ impl Circuit {
 
     /// Records the result of an ordinary call of an earlier epoch.
     #[cold]
-    fn settle_late(&self, permit: &Permit, is_success: bool, now: Instant) {
+    fn record_late_call(&self, permit: &Permit, is_success: bool, now: Instant) {
         // A stream may have begun long before its end.
         if is_success && permit.took.is_none() {
             let mut policy = self.policy.lock();
-            if let Some(closed) = policy.succeed_late(self.age(permit, now), now) {
+            if let Some(closed) = policy.record_late_success(self.age(permit, now), now) {
                 return self.publish(policy, [None, Some(closed)]);
             }
         }
@@ -320,37 +327,38 @@ impl Circuit {
     /// Opens the circuit if the bad result of a call exceeds a limit.
     #[cold]
     fn evaluate(&self, permit: &Permit, sample: Sample, fault: Option<Fault<'_>>, now: Instant) {
-        let draw = self.draw();
+        let random = self.random_bits();
         let mut policy = self.policy.lock();
         if !policy.may_open(permit.epoch) {
             return;
         }
-        policy.evidence.observe(self.shards.take_activity());
+        policy.detector.observe(self.shards.take_activity());
         if policy.forget_expired(self.began(permit, now)) {
-            self.shards.forget_bad(Some(sample));
+            self.shards.forget_failed_and_slow(Some(sample));
         }
-        self.record_bad(&mut policy, permit, fault, now);
-        let bad = BadResult::new(fault.map(|it| it.failure), sample.slow).unwrap_or_default();
-        let opened = self.evaluate_locked(&mut policy, bad, now, draw);
+        self.record_failed_or_slow(&mut policy, permit, fault, now);
+        let failed_or_slow =
+            FailedOrSlow::new(fault.map(|it| it.failure), sample.slow).unwrap_or_default();
+        let opened = self.evaluate_locked(&mut policy, failed_or_slow, now, random);
         self.publish_after(policy, [None, opened], fault.and_then(|it| it.cause));
     }
 
     /// Adds a call that has failed or was slow to the evidence.
-    fn record_bad(
+    fn record_failed_or_slow(
         &self,
         policy: &mut Policy,
         permit: &Permit,
         fault: Option<Fault<'_>>,
         now: Instant,
     ) {
-        policy.remember(self.began(permit, now), now);
+        policy.extend_expiry(self.began(permit, now), now);
         if let Some(fault) = fault {
-            let failed = Failed {
+            let failed = FailedCall {
                 began: permit.began(self.shards.nanos(now)),
                 took: self.age(permit, now),
                 is_timeout: fault.is_timeout,
             };
-            policy.evidence.record_failure(failed, now);
+            policy.detector.record_failure(failed, now);
         }
     }
 
@@ -364,14 +372,14 @@ impl Circuit {
         &self,
         policy: &mut Policy,
         now: Instant,
-        draw: u64,
+        random: u64,
     ) -> Option<Transition> {
         let is_closed = matches!(policy.phase().mode, Mode::Closed | Mode::Disabled);
         if is_closed && self.shards.next_period(now) && self.shards.slow_in_flight() > 0 {
             if policy.forget_expired(now) {
-                self.shards.forget_bad(None);
+                self.shards.forget_failed_and_slow(None);
             }
-            self.evaluate_locked(policy, BadResult::default(), now, draw)
+            self.evaluate_locked(policy, FailedOrSlow::default(), now, random)
         } else {
             None
         }
@@ -380,9 +388,9 @@ impl Circuit {
     fn evaluate_locked(
         &self,
         policy: &mut Policy,
-        bad: BadResult,
+        failed_or_slow: FailedOrSlow,
         now: Instant,
-        draw: u64,
+        random: u64,
     ) -> Option<Transition> {
         let mut stats = self.shards.stats(now);
         let slow = self.shards.slow_in_flight();
@@ -391,7 +399,7 @@ impl Circuit {
             failures: 0,
             slow,
         });
-        policy.evaluate(policy.phase().epoch, bad, stats, now, draw)
+        policy.evaluate(policy.phase().epoch, failed_or_slow, stats, now, random)
     }
 
     /// Publishes the phase to the shards, releases the lock and reports the transitions.
@@ -408,21 +416,21 @@ impl Circuit {
         failure: Option<&dyn fmt::Display>,
     ) {
         let is_dry_run = policy.is_dry_run();
-        self.trial.turn(is_dry_run);
+        self.dry_run.turn(is_dry_run);
         self.shards.set_phase(policy.phase());
-        let shown = policy.show(transitions);
+        let visible = policy.visible_transitions(transitions);
         let stats = policy.opened_by().unwrap_or_default();
         drop(policy);
-        self.reports.transitions(shown);
-        let scope = self.reports.calls.labels();
-        for transition in shown.into_iter().flatten() {
-            let facts = Facts { stats, failure };
-            self.log.record(scope, transition, facts, &self.shards);
+        self.reports.transitions(visible);
+        let labels = self.reports.calls.labels();
+        for transition in visible.into_iter().flatten() {
+            let reason = OpeningReason { stats, failure };
+            self.log.record(labels, transition, reason, &self.shards);
         }
         if is_dry_run {
             for Transition { from, to, .. } in transitions.into_iter().flatten() {
                 let what = "the circuit would change its state without the trial";
-                minor_event(scope, what, format_args!("from {from} to {to}"));
+                minor_event(labels, what, format_args!("from {from} to {to}"));
             }
         }
     }
@@ -434,7 +442,7 @@ impl Circuit {
     }
 
     /// Returns 64 random bits.
-    fn draw(&self) -> u64 {
+    fn random_bits(&self) -> u64 {
         let rng = self.rng.lock().clone();
         rng.bits()
     }
@@ -445,7 +453,7 @@ impl Circuit {
     /// Returns the state as callers see it.
     pub(super) fn state(&self) -> State {
         match self.shards.phase().mode.state() {
-            State::Open | State::HalfOpen if self.trial.is_on() => State::Closed,
+            State::Open | State::HalfOpen if self.dry_run.is_on() => State::Closed,
             state => state,
         }
     }
@@ -476,21 +484,22 @@ impl Circuit {
 
     pub(super) fn reconfigure(&self, config: BreakerConfig) {
         if config.trial {
-            self.trial.prepare(self.reports.calls.labels(), &KINDS);
+            self.dry_run
+                .prepare(self.reports.calls.labels(), &REJECTION_KINDS);
         }
         let now = time::now();
         let mut policy = self.policy.lock();
         self.shards.set_config(&config);
         let transition = policy
             .reconfigure(config)
-            .or_else(|| policy.switch_trial(now));
+            .or_else(|| policy.switch_dry_run(now));
         self.publish(policy, [None, transition]);
     }
 
     pub(super) fn snapshot(&self, now: Instant) -> BreakerSnapshot {
-        let draw = self.draw();
+        let random = self.random_bits();
         let mut policy = self.policy.lock();
-        let expired = policy.expire(now, draw);
+        let expired = policy.expire(now, random);
         let phase = policy.phase();
         let left = |until: Instant| until.saturating_duration_since(now);
         let time_left = match phase.mode {
@@ -501,14 +510,14 @@ impl Circuit {
         };
         let stats = policy.opened_by().unwrap_or_else(|| self.shards.stats(now));
         let snapshot = BreakerSnapshot {
-            state: policy.shown_state(),
+            state: policy.visible_state(),
             trial_state: policy.is_dry_run().then(|| phase.mode.state()),
             epoch: phase.epoch.0,
             counts: stats.counts,
             consecutive_failures: stats.consecutive_failures,
             time_left,
             probes_in_flight: policy.probes_in_flight(),
-            failed_probations: policy.failed_probations,
+            failed_probations: policy.failed_half_opens,
             last_cause: policy.last_cause,
             // Ordering: Relaxed suffices; the counter is independent of other data.
             stale: self.stale.load(Ordering::Relaxed),

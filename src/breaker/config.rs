@@ -157,7 +157,7 @@ impl BreakerConfig {
 
     crate::settings::setters! {
         /// The calls over which the ratios are computed. Default: the last 10 s, in 10 buckets.
-        pub const fn window(window: Window) => follow_rule;
+        pub const fn window(window: Window) => derive_rule_defaults;
 
         /// The minimum number of calls in the window before a ratio can open the circuit. Default:
         /// 20. Range: at least 1.
@@ -165,7 +165,7 @@ impl BreakerConfig {
 
         /// The evidence that opens the circuit. Default: [`Rule::Outage`] from a `failure_ratio` of
         /// 90 % up, and [`Rule::Ratio`] below.
-        pub const fn rule(rule: Rule) = Some => follow_rule;
+        pub const fn rule(rule: Rule) = Some => derive_rule_defaults;
 
         /// Whether failures [expire](super#old-failures) after about a minute without another one.
         /// An open circuit then closes without a probe.
@@ -215,7 +215,7 @@ impl BreakerConfig {
     /// Default: `None`, which turns it off. Range: 1 to 16 777 215.
     pub fn consecutive_failures(mut self, failures: impl Into<Option<NonZeroU32>>) -> Self {
         self.consecutive_failures = failures.into();
-        self.follow_rule();
+        self.derive_rule_defaults();
         self
     }
 
@@ -249,7 +249,7 @@ impl BreakerConfig {
         /// More can be in flight: a probe that has run for one open duration makes room for the
         /// next, and in an [outage](super#outages) all calls after a pause are probes.
         /// [`Rule::Textbook`] has neither exception.
-        pub const fn probes(probes: u8) = Defaulted::set => follow_rule;
+        pub const fn probes(probes: u8) = Defaulted::set => derive_rule_defaults;
 
         /// The number of probes that must succeed to close the circuit. Default: 1. Range: 1 to
         /// [`probes`](Self::probes).

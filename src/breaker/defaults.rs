@@ -11,7 +11,7 @@ const TEXTBOOK_RATIO: Ratio = Ratio::hundredths(50);
 
 impl BreakerConfig {
     /// Gives the settings that are not set the defaults of the rule.
-    pub(super) const fn follow_rule(&mut self) {
+    pub(super) const fn derive_rule_defaults(&mut self) {
         let is_textbook = self.is_textbook();
         let ratio = match self.consecutive_failures {
             Some(_) => None,

@@ -17,7 +17,7 @@ use crate::time::{self, Instant};
 
 use super::config::BreakerConfig;
 use super::policy::old_keys::ProbeFailures;
-use super::policy::outage::small_part;
+use super::policy::outage::one_percent;
 
 pub(super) const PROBES_MAX: u8 = 64;
 
@@ -32,11 +32,11 @@ pub(super) struct HalfOpen {
     is_textbook: bool,
     /// The age at which a running probe stops blocking others, and the age at which it fails.
     pub(super) hang_after: Duration,
-    pub(super) lease: Duration,
+    pub(super) time_limit: Duration,
     pub(super) successes: u8,
     pub(super) failures: ProbeFailures,
     /// The time from which the next probe is welcome. `None` means never, here and below.
-    pub(super) due: Option<Instant>,
+    pub(super) next_probe_at: Option<Instant>,
     /// Every call is a probe until then.
     pub(super) unlimited_until: Option<Instant>,
 }
@@ -65,7 +65,11 @@ pub(super) enum ProbeResult {
 
 impl HalfOpen {
     /// Begins the state of a circuit that was open for `hang_after`, until `due`.
-    pub(super) fn new(config: &BreakerConfig, hang_after: Duration, due: Instant) -> Self {
+    pub(super) fn new(
+        config: &BreakerConfig,
+        hang_after: Duration,
+        next_probe_at: Instant,
+    ) -> Self {
         Self {
             running: VecDeque::new(),
             next_id: 0,
@@ -73,11 +77,11 @@ impl HalfOpen {
             needed: *config.probe_successes,
             is_textbook: config.is_textbook(),
             hang_after,
-            lease: *config.probe_lease,
+            time_limit: *config.probe_lease,
             successes: 0,
             failures: ProbeFailures::default(),
-            due: Some(due),
-            unlimited_until: Some(due),
+            next_probe_at: Some(next_probe_at),
+            unlimited_until: Some(next_probe_at),
         }
     }
 
@@ -87,17 +91,19 @@ impl HalfOpen {
         // In a long hang the probes become rarer, so that a few hundred are in flight at most.
         let oldest = self.age_of(0, now).unwrap_or_default();
         let blocks = if self.is_textbook {
-            self.lease
+            self.time_limit
         } else {
-            self.hang_after.max(small_part(oldest)).min(self.lease)
+            self.hang_after
+                .max(one_percent(oldest))
+                .min(self.time_limit)
         };
         let id = ProbeId(self.next_id);
         self.next_id = self.next_id.wrapping_add(1);
-        self.due = time::after(now, blocks);
+        self.next_probe_at = time::after(now, blocks);
         self.running.push_back(Probe {
             id,
             started: now,
-            blocks_until: self.due,
+            blocks_until: self.next_probe_at,
         });
         Ok(id)
     }
@@ -105,11 +111,11 @@ impl HalfOpen {
     /// Returns whether a call would be admitted as a probe, and remembers a rejection.
     pub(super) fn would_admit(&mut self, now: Instant) -> Result<(), Option<Instant>> {
         let is_ahead = |until: &Option<Instant>| until.is_none_or(|until| now < until);
-        let settled = self.successes.saturating_add(self.failures.count());
-        let places = usize::from(self.allowed.saturating_sub(settled));
-        let newest = self.running.iter().rev().take(places);
+        let finished = self.successes.saturating_add(self.failures.count());
+        let slots = usize::from(self.allowed.saturating_sub(finished));
+        let newest = self.running.iter().rev().take(slots);
         let blocking = newest.map(|probe| probe.blocks_until).filter(is_ahead);
-        if is_ahead(&self.unlimited_until) || blocking.clone().count() < places {
+        if is_ahead(&self.unlimited_until) || blocking.clone().count() < slots {
             return Ok(());
         }
         self.failures.record_rejection(ProbeId(self.next_id));
@@ -117,7 +123,7 @@ impl HalfOpen {
     }
 
     /// Records the result of a probe.
-    pub(super) fn settle(&mut self, probe: ProbeId, success: bool) -> ProbeResult {
+    pub(super) fn record(&mut self, probe: ProbeId, success: bool) -> ProbeResult {
         if self.release(probe) {
             self.count(success)
         } else {
@@ -138,12 +144,14 @@ impl HalfOpen {
     /// the end of the last of these leases. The textbook breaker stops at the lease that decides.
     #[must_use]
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
-        let lease = self.lease;
-        let end = |probe: &Probe| time::after(probe.started, lease).filter(|end| *end <= now);
+        let time_limit = self.time_limit;
+        let end = |probe: &Probe| time::after(probe.started, time_limit).filter(|end| *end <= now);
         let mut count = self.running.partition_point(|probe| end(probe).is_some());
         if self.is_textbook {
-            let spare = self.spare().saturating_sub(self.failures.count());
-            count = count.min(usize::from(spare).saturating_add(1));
+            let allowed_failures = self
+                .allowed_failures()
+                .saturating_sub(self.failures.count());
+            count = count.min(usize::from(allowed_failures).saturating_add(1));
         }
         let last = self.running.drain(..count).next_back()?;
         let failed = (0..count).any(|_| self.count(false) == ProbeResult::Failed);
@@ -167,7 +175,7 @@ impl HalfOpen {
     }
 
     /// Returns the number of probes that may fail.
-    const fn spare(&self) -> u8 {
+    const fn allowed_failures(&self) -> u8 {
         self.allowed.saturating_sub(self.needed)
     }
 
@@ -179,7 +187,7 @@ impl HalfOpen {
         }
         if self.successes >= self.needed {
             ProbeResult::Passed
-        } else if self.failures.count() > self.spare() {
+        } else if self.failures.count() > self.allowed_failures() {
             ProbeResult::Failed
         } else {
             ProbeResult::Undecided
@@ -193,14 +201,14 @@ mod tests {
 
     use super::*;
 
-    const LEASE: Duration = Duration::from_secs(30);
+    const TIME_LIMIT: Duration = Duration::from_secs(30);
 
-    fn half_open(probes: u8, needed: u8, hang_after: Duration, lease: Duration) -> HalfOpen {
+    fn half_open(probes: u8, needed: u8, hang_after: Duration, time_limit: Duration) -> HalfOpen {
         let config = BreakerConfig::default()
             .probes(probes)
             .probe_successes(needed);
         let long_ago = time::now() - Duration::from_secs(1);
-        HalfOpen::new(&config.probe_lease(lease), hang_after, long_ago)
+        HalfOpen::new(&config.probe_lease(time_limit), hang_after, long_ago)
     }
 
     fn admit(half_open: &mut HalfOpen, now: Instant) -> ProbeId {
@@ -210,22 +218,22 @@ mod tests {
     #[test]
     fn closes_with_the_last_required_success_p4() {
         let now = time::now();
-        let mut half_open = half_open(5, 3, Duration::MAX, LEASE);
+        let mut half_open = half_open(5, 3, Duration::MAX, TIME_LIMIT);
         let probes = [(); 5].map(|()| admit(&mut half_open, now));
-        assert_eq!(half_open.settle(probes[0], true), ProbeResult::Undecided);
-        assert_eq!(half_open.settle(probes[1], false), ProbeResult::Undecided);
-        assert_eq!(half_open.settle(probes[2], true), ProbeResult::Undecided);
-        assert_eq!(half_open.settle(probes[4], true), ProbeResult::Passed);
+        assert_eq!(half_open.record(probes[0], true), ProbeResult::Undecided);
+        assert_eq!(half_open.record(probes[1], false), ProbeResult::Undecided);
+        assert_eq!(half_open.record(probes[2], true), ProbeResult::Undecided);
+        assert_eq!(half_open.record(probes[4], true), ProbeResult::Passed);
     }
 
     #[test]
     fn fails_once_required_successes_are_impossible_p4() {
         let now = time::now();
         for (probes, needed, failures) in [(5, 3, 3), (1, 1, 1), (64, 64, 1), (64, 1, 64)] {
-            let mut half_open = half_open(probes, needed, Duration::MAX, LEASE);
+            let mut half_open = half_open(probes, needed, Duration::MAX, TIME_LIMIT);
             for nth in 1..=failures {
                 let probe = admit(&mut half_open, now);
-                let result = half_open.settle(probe, false);
+                let result = half_open.record(probe, false);
                 assert_eq!(
                     result == ProbeResult::Failed,
                     nth == failures,
@@ -236,36 +244,39 @@ mod tests {
     }
 
     #[test]
-    fn settled_and_running_probes_share_one_limit_p1() {
+    fn finished_and_running_probes_share_one_limit_p1() {
         let now = time::now();
-        let mut half_open = half_open(2, 2, Duration::MAX, LEASE);
+        let mut half_open = half_open(2, 2, Duration::MAX, TIME_LIMIT);
         let first = admit(&mut half_open, now);
-        assert_eq!(half_open.settle(first, true), ProbeResult::Undecided);
+        assert_eq!(half_open.record(first, true), ProbeResult::Undecided);
         admit(&mut half_open, now);
-        let lease_ends = time::after(now, LEASE);
-        assert_eq!(half_open.admit(now), Err(lease_ends));
+        let limit_ends = time::after(now, TIME_LIMIT);
+        assert_eq!(half_open.admit(now), Err(limit_ends));
     }
 
     #[test]
     fn released_probe_frees_its_slot_once_p3() {
         let now = time::now();
-        let mut half_open = half_open(1, 1, Duration::MAX, LEASE);
+        let mut half_open = half_open(1, 1, Duration::MAX, TIME_LIMIT);
         let first = admit(&mut half_open, now);
         assert!(half_open.release(first));
         let second = admit(&mut half_open, now);
-        assert_eq!(half_open.settle(second, true), ProbeResult::Passed);
+        assert_eq!(half_open.record(second, true), ProbeResult::Passed);
         assert!(!half_open.release(second));
     }
 
     #[test]
-    fn result_after_the_lease_is_late_p2() {
+    fn result_after_the_time_limit_is_late_p2() {
         let now = time::now();
-        let mut half_open = half_open(1, 1, Duration::MAX, LEASE);
+        let mut half_open = half_open(1, 1, Duration::MAX, TIME_LIMIT);
         let probe = admit(&mut half_open, now);
         let nano = Duration::from_nanos(1);
-        assert_eq!(half_open.expire(now + LEASE - nano), None);
-        assert_eq!(half_open.expire(now + LEASE + nano), Some(now + LEASE));
-        assert_eq!(half_open.settle(probe, true), ProbeResult::Late);
+        assert_eq!(half_open.expire(now + TIME_LIMIT - nano), None);
+        assert_eq!(
+            half_open.expire(now + TIME_LIMIT + nano),
+            Some(now + TIME_LIMIT)
+        );
+        assert_eq!(half_open.record(probe, true), ProbeResult::Late);
         assert!(!half_open.release(probe));
         assert_eq!(half_open.in_flight(), 0);
     }
@@ -274,21 +285,21 @@ mod tests {
     fn hung_probe_blocks_its_slot_for_limited_time_p1() {
         let now = time::now();
         let hang_after = Duration::from_secs(1);
-        let mut half_open = half_open(1, 1, hang_after, LEASE);
+        let mut half_open = half_open(1, 1, hang_after, TIME_LIMIT);
         let first = admit(&mut half_open, now);
         assert_eq!(half_open.admit(now), Err(Some(now + hang_after)));
         let second = admit(&mut half_open, now + hang_after);
         assert!(half_open.would_admit(now + hang_after).is_err());
         assert_ne!(first, second);
         assert_eq!(
-            half_open.settle(first, true),
+            half_open.record(first, true),
             ProbeResult::Passed,
             "a late success still counts"
         );
     }
 
     #[test]
-    fn probes_of_a_long_hang_become_rarer() {
+    fn probes_become_rarer_while_the_oldest_hangs() {
         let start = time::now();
         let mut now = start;
         let mut half_open = half_open(1, 1, Duration::from_millis(250), Duration::MAX);
@@ -300,13 +311,13 @@ mod tests {
     }
 
     #[test]
-    fn lease_of_max_duration_never_ends() {
+    fn probe_with_max_time_limit_never_expires() {
         let now = time::now();
         let mut half_open = half_open(1, 1, Duration::MAX, Duration::MAX);
         assert!(half_open.admit(now).is_ok());
         assert_eq!(half_open.admit(now), Err(None));
-        let ages = Duration::from_secs(10_000_000_000);
-        assert_eq!(half_open.expire(now + ages), None);
+        let far_future = Duration::from_secs(10_000_000_000);
+        assert_eq!(half_open.expire(now + far_future), None);
     }
 
     proptest! {
@@ -316,7 +327,7 @@ mod tests {
             steps in proptest::collection::vec((0_u8..5, any::<usize>()), 1..200),
         ) {
             let mut now = time::now();
-            let mut half_open = half_open(probes, needed, Duration::MAX, LEASE);
+            let mut half_open = half_open(probes, needed, Duration::MAX, TIME_LIMIT);
             let mut held = Vec::new();
             for (step, pick) in steps {
                 let taken = (!held.is_empty()).then(|| pick % held.len().max(1));
@@ -326,7 +337,7 @@ mod tests {
                         false
                     }
                     (2, Some(index)) => {
-                        let result = half_open.settle(held.swap_remove(index), pick % 2 == 0);
+                        let result = half_open.record(held.swap_remove(index), pick % 2 == 0);
                         matches!(result, ProbeResult::Passed | ProbeResult::Failed)
                     }
                     (3, Some(index)) => {
@@ -334,20 +345,20 @@ mod tests {
                         false
                     }
                     _ => {
-                        now += LEASE / 3;
+                        now += TIME_LIMIT / 3;
                         half_open.expire(now).is_some()
                     }
                 };
-                let settled = usize::from(half_open.successes)
+                let finished = usize::from(half_open.successes)
                     + usize::from(half_open.failures.count());
-                prop_assert!(half_open.in_flight() + settled <= usize::from(probes));
+                prop_assert!(half_open.in_flight() + finished <= usize::from(probes));
                 if decided {
                     return Ok(());
                 }
             }
             // The remaining probes hang. The end of their leases must decide, or leave a free slot.
-            let over = half_open.expire(now + LEASE).is_some();
-            prop_assert!(over || half_open.would_admit(now + LEASE).is_ok());
+            let over = half_open.expire(now + TIME_LIMIT).is_some();
+            prop_assert!(over || half_open.would_admit(now + TIME_LIMIT).is_ok());
         }
     }
 }

@@ -72,28 +72,28 @@ impl InFlight {
 /// quick response leaves sooner.
 const LONG_POLL: Duration = Duration::from_secs(8);
 /// One part in this many of a stack's deadline may pass before the attempt starts.
-const DEADLINE_PARTS: u32 = 10;
+const DEADLINE_SLACK_DIVISOR: u32 = 10;
 
 /// Calls that end within this time were probably cancelled by one caller. Dropping a call takes
 /// microseconds, and the timers of one deadline may fire in two ticks of 1 ms.
-const TOGETHER: Duration = Duration::from_millis(2);
+const GROUP_INTERVAL: Duration = Duration::from_millis(2);
 
 /// After this many failures without a success, one impatient user no longer explains them.
-const DEPARTURES: u32 = 3;
+const STREAK_TO_COUNT_ALL: u32 = 3;
 
 /// Counts calls that are cancelled together once, such as those of a page that its user leaves.
 #[derive(Debug, Default)]
-pub(super) struct Departures {
+pub(super) struct CancelGroups {
     last_counted: Option<Instant>,
 }
 
-impl Departures {
+impl CancelGroups {
     /// Returns true if a call that was cancelled at this age, and is a failure, is new evidence.
     /// `run` is the number of failures since the last success.
     pub(super) fn counts(
         &mut self,
         config: &BreakerConfig,
-        run: u32,
+        streak: u32,
         age: Duration,
         now: Instant,
     ) -> bool {
@@ -101,12 +101,12 @@ impl Departures {
         if config.cancelled != Cancelled::Ignore || age >= LONG_POLL {
             return true;
         }
-        let is_apart = |last| now.saturating_duration_since(last) >= TOGETHER;
+        let is_apart = |last| now.saturating_duration_since(last) >= GROUP_INTERVAL;
         let counts = self.last_counted.is_none_or(is_apart);
         if counts {
             self.last_counted = Some(now);
         }
-        counts || run >= DEPARTURES
+        counts || streak >= STREAK_TO_COUNT_ALL
     }
 }
 
@@ -124,7 +124,9 @@ pub(super) enum Cancellation {
 impl Cancellation {
     /// Returns true if a call that ended at this age had all the time that its stack allows.
     pub(super) fn is_timeout(self, age: Duration, total: Duration) -> bool {
-        let missing = total.checked_div(DEADLINE_PARTS).unwrap_or_default();
+        let missing = total
+            .checked_div(DEADLINE_SLACK_DIVISOR)
+            .unwrap_or_default();
         self != Self::Responded && age >= total.saturating_sub(missing)
     }
 
@@ -167,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_balance_when_a_call_changes_thread() {
+    fn slow_count_sums_to_zero_if_call_ends_on_other_shard() {
         let (mut here, mut there) = (InFlight::default(), InFlight::default());
         let call = here.begin();
         for _ in 0..3 {

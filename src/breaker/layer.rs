@@ -179,8 +179,8 @@ impl BreakerHandle {
     }
 
     /// Returns when the circuit last began or stopped to reject calls, or `None` if it never did.
-    pub(crate) fn turned(&self) -> Option<Instant> {
-        self.shared.reports.turned()
+    pub(crate) fn admission_changed_at(&self) -> Option<Instant> {
+        self.shared.reports.admission_changed_at()
     }
 
     /// Returns a watch that follows the state.
@@ -243,14 +243,14 @@ impl LayerControl for BreakerHandle {
     }
 
     fn dry_run(&self) -> Option<&DryRun> {
-        Some(&self.shared.trial)
+        Some(&self.shared.dry_run)
     }
 
     fn stats(&self, now: Instant) -> Option<LayerStats> {
         let snapshot = self.snapshot();
         let (state, calls, failures) = (snapshot.state(), snapshot.calls(), snapshot.failures());
         let (slow, probes) = (snapshot.slow(), snapshot.failed_probations());
-        let turned = self.turned().map(|turned| Age::since(turned, now));
+        let changed = self.admission_changed_at().map(|at| Age::since(at, now));
         let name = match state {
             // An open circuit is half-open for moments, again and again.
             State::Open | State::HalfOpen => "open",
@@ -258,26 +258,26 @@ impl LayerControl for BreakerHandle {
             State::ForcedOpen => "forced open",
             State::Disabled => "disabled",
         };
-        let since = turned.filter(|_| !state.admits());
+        let since = changed.filter(|_| !state.admits());
         let text = since.map_or_else(|| name.to_owned(), |age| format!("{name} for {age}"));
-        let trial = match snapshot.trial_state() {
+        let dry_run = match snapshot.trial_state() {
             Some(state) if !state.admits() => "; in trial: it would be open",
             Some(_) => "; in trial: not enforced",
             None => "",
         };
-        let figures = LayerStats::new("circuit", text)
+        let layer_stats = LayerStats::new("circuit", text)
             .note(calls > 0, format!(", {failures} of {calls} calls failed"))
             .note(slow > 0, format!(", {slow} slow"))
             .note(probes > 0, format!("; failed rounds of probes: {probes}"))
-            .note(!trial.is_empty(), trial)
+            .note(!dry_run.is_empty(), dry_run)
             .value("state", state.label())
-            .value("turned_seconds_ago", turned.map(|age| age.0.as_secs()))
+            .value("turned_seconds_ago", changed.map(|age| age.0.as_secs()))
             .value("calls", calls)
             .value("failures", failures)
             .value("slow", slow)
             .value("last_cause", snapshot.last_cause().map(Cause::label))
             .value("failed_probations", probes);
-        Some(figures.has_calls(calls > 0))
+        Some(layer_stats.has_calls(calls > 0))
     }
 
     fn prefetch(&self) {

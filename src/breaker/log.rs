@@ -15,12 +15,12 @@ use super::state::{Cause, Epoch, Opened, State, Transition};
 
 /// A circuit flaps if it opens again this often, each time less than [`TTL_FROM_END`] after it closed.
 /// Its outage then lasts until it stays closed.
-const RELAPSES: u32 = 2;
+const REOPENINGS_TO_FLAP: u32 = 2;
 
 #[derive(Debug)]
 pub(super) struct CircuitLog {
     /// Is on while a circuit that has flapped is closed, so that healthy calls take no lock.
-    awaits_end: Toggle,
+    has_unlogged_end: Toggle,
     /// `None` until the first transition, because a stack for each key has many circuits.
     history: Lock<Option<Box<History>>>,
 }
@@ -32,7 +32,7 @@ struct History {
     outage: Option<Outage>,
     /// `Some` while the circuit admits all calls, after it has rejected them.
     closed: Option<Instant>,
-    relapses: u32,
+    quick_reopenings: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ struct Outage {
 
 /// The facts that a transition lacks.
 #[derive(Clone, Copy)]
-pub(super) struct Facts<'a> {
+pub(super) struct OpeningReason<'a> {
     /// The statistics that have opened the circuit.
     pub(super) stats: CallStats,
     /// The failure that has caused the transition. Printing it runs user code.
@@ -55,10 +55,10 @@ pub(super) struct Facts<'a> {
 }
 
 /// The meaning of a transition for the log.
-enum Step {
-    Begins,
-    BeginsToFlap,
-    Ends(Outage),
+enum LogEntry {
+    OutageBegins,
+    FlappingBegins,
+    OutageEnds(Outage),
     /// The handle has changed the state.
     Control,
     Minor,
@@ -67,7 +67,7 @@ enum Step {
 impl CircuitLog {
     pub(super) fn new() -> Self {
         Self {
-            awaits_end: Toggle::new(false),
+            has_unlogged_end: Toggle::new(false),
             history: Lock::new(None),
         }
     }
@@ -82,41 +82,41 @@ impl CircuitLog {
 
     /// Logs the end of the flapping, once the circuit has stayed closed.
     #[inline]
-    pub(super) fn observe_call(&self, scope: &Labels, shards: &Shards, now: Instant) {
-        if self.awaits_end.is_on() {
-            self.end_if_quiet(scope, shards, now);
+    pub(super) fn observe_call(&self, labels: &Labels, shards: &Shards, now: Instant) {
+        if self.has_unlogged_end.is_on() {
+            self.end_outage_if_stable(labels, shards, now);
         }
     }
 
     #[cold]
-    fn end_if_quiet(&self, scope: &Labels, shards: &Shards, now: Instant) {
+    fn end_outage_if_stable(&self, labels: &Labels, shards: &Shards, now: Instant) {
         let mut locked = self.history.lock();
         let Some(history) = locked.as_mut() else {
             return;
         };
-        let is_quiet = |closed: &Instant| now.saturating_duration_since(*closed) >= TTL_FROM_END;
-        let Some(closed) = history.closed.filter(is_quiet) else {
+        let is_stable = |closed: &Instant| now.saturating_duration_since(*closed) >= TTL_FROM_END;
+        let Some(closed) = history.closed.filter(is_stable) else {
             return;
         };
         let Some(outage) = history.outage.take() else {
             return;
         };
         let epoch = history.epoch.0;
-        self.awaits_end.turn(false);
+        self.has_unlogged_end.turn(false);
         drop(locked);
-        let cost = outage.cost(shards.rejected(), closed);
+        let summary = outage.summary(shards.rejected(), closed);
         event(
-            scope,
+            labels,
             "circuit closed",
-            format_args!("epoch {epoch}: {cost}"),
+            format_args!("epoch {epoch}: {summary}"),
         );
     }
 
     pub(super) fn record(
         &self,
-        scope: &Labels,
+        labels: &Labels,
         transition: Transition,
-        facts: Facts<'_>,
+        reason: OpeningReason<'_>,
         shards: &Shards,
     ) {
         let now = time::now();
@@ -125,41 +125,41 @@ impl CircuitLog {
         let rejected = rejected.unwrap_or_default();
         let mut locked = self.history.lock();
         let history = locked.get_or_insert_with(|| Box::new(History::new()));
-        let step = history.step(transition, facts.stats, rejected, now);
-        self.awaits_end
+        let entry = history.record_transition(transition, reason.stats, rejected, now);
+        self.has_unlogged_end
             .turn(history.outage.is_some() && history.closed.is_some());
         drop(locked);
 
         let detail = Detail(transition);
         let message = message(transition);
-        match step {
-            Step::Begins if transition.to == State::ForcedOpen => {
+        match entry {
+            LogEntry::OutageBegins if transition.to == State::ForcedOpen => {
                 let effect = effect(transition.to);
-                event(scope, message, format_args!("{detail}; {effect}"));
+                event(labels, message, format_args!("{detail}; {effect}"));
             }
-            Step::Begins => event(scope, message, format_args!("{detail}{facts}")),
-            Step::BeginsToFlap => {
+            LogEntry::OutageBegins => event(labels, message, format_args!("{detail}{reason}")),
+            LogEntry::FlappingBegins => {
                 let what = "circuit keeps opening";
-                event(scope, what, format_args!("{detail}{facts}"));
+                event(labels, what, format_args!("{detail}{reason}"));
             }
-            Step::Ends(outage) if transition.is_lapse => {
-                let cost = outage.cost(rejected, outage.open_until);
+            LogEntry::OutageEnds(outage) if transition.is_after_expiry => {
+                let summary = outage.summary(rejected, outage.open_until);
                 let since = now.saturating_duration_since(outage.open_until);
                 event(
-                    scope,
+                    labels,
                     message,
-                    format_args!("{detail}: {cost}; that was {since:.0?} ago"),
+                    format_args!("{detail}: {summary}; that was {since:.0?} ago"),
                 );
             }
-            Step::Ends(outage) => {
-                let cost = outage.cost(rejected, now);
-                event(scope, message, format_args!("{detail}: {cost}"));
+            LogEntry::OutageEnds(outage) => {
+                let summary = outage.summary(rejected, now);
+                event(labels, message, format_args!("{detail}: {summary}"));
             }
-            Step::Control => {
+            LogEntry::Control => {
                 let effect = effect(transition.to);
-                event(scope, message, format_args!("{detail}; {effect}"));
+                event(labels, message, format_args!("{detail}; {effect}"));
             }
-            Step::Minor => minor_event(scope, message, format_args!("{detail}")),
+            LogEntry::Minor => minor_event(labels, message, format_args!("{detail}")),
         }
     }
 }
@@ -170,46 +170,47 @@ impl History {
             epoch: Epoch::FIRST,
             outage: None,
             closed: None,
-            relapses: 0,
+            quick_reopenings: 0,
         }
     }
 
-    fn step(
+    fn record_transition(
         &mut self,
         transition: Transition,
         stats: CallStats,
         rejected: u64,
         now: Instant,
-    ) -> Step {
+    ) -> LogEntry {
         let is_control = transition.to == State::Disabled
             || transition.from == State::ForcedOpen
             || transition
                 .opened
                 .is_some_and(|it| it.cause == Cause::Handle);
         let other = if is_control {
-            Step::Control
+            LogEntry::Control
         } else {
-            Step::Minor
+            LogEntry::Minor
         };
         if transition.epoch <= self.epoch {
             return other;
         }
         self.epoch = transition.epoch;
         if is_control {
-            self.relapses = 0;
+            self.quick_reopenings = 0;
         }
         if let Some(opened) = transition.opened {
             return self.open(opened, stats, rejected, now).unwrap_or(other);
         }
         if transition.to == State::HalfOpen {
-            return Step::Minor;
+            return LogEntry::Minor;
         }
-        let is_flapping = self.relapses >= RELAPSES && !transition.is_lapse;
+        let is_flapping =
+            self.quick_reopenings >= REOPENINGS_TO_FLAP && !transition.is_after_expiry;
         self.closed = Some(now);
         match self.outage.take_if(|_| !is_flapping) {
-            Some(outage) => Step::Ends(outage),
-            None if self.outage.is_some() => Step::Minor,
-            None => Step::Control,
+            Some(outage) => LogEntry::OutageEnds(outage),
+            None if self.outage.is_some() => LogEntry::Minor,
+            None => LogEntry::Control,
         }
     }
 
@@ -220,7 +221,7 @@ impl History {
         stats: CallStats,
         rejected: u64,
         now: Instant,
-    ) -> Option<Step> {
+    ) -> Option<LogEntry> {
         let closed = self.closed.take();
         let is_new = self.outage.is_none();
         let outage = self.outage.get_or_insert(Outage {
@@ -237,21 +238,21 @@ impl History {
         }
         is_new.then_some(())?;
         let is_soon = |closed| now.saturating_duration_since(closed) < TTL_FROM_END;
-        self.relapses = if opened.cause != Cause::Handle && closed.is_some_and(is_soon) {
-            self.relapses.saturating_add(1)
+        self.quick_reopenings = if opened.cause != Cause::Handle && closed.is_some_and(is_soon) {
+            self.quick_reopenings.saturating_add(1)
         } else {
             0
         };
-        Some(if self.relapses >= RELAPSES {
-            Step::BeginsToFlap
+        Some(if self.quick_reopenings >= REOPENINGS_TO_FLAP {
+            LogEntry::FlappingBegins
         } else {
-            Step::Begins
+            LogEntry::OutageBegins
         })
     }
 }
 
 impl Outage {
-    fn cost(&self, rejected: u64, ended: Instant) -> String {
+    fn summary(&self, rejected: u64, ended: Instant) -> String {
         let lasted = ended.saturating_duration_since(self.began);
         let rejected = rejected.saturating_sub(self.rejected_before);
         let failed = self.failed;
@@ -264,7 +265,7 @@ fn message(transition: Transition) -> &'static str {
         .opened
         .is_some_and(|it| it.cause == Cause::Handle);
     match transition.to {
-        State::Closed if transition.is_lapse => "circuit closed untested",
+        State::Closed if transition.is_after_expiry => "circuit closed untested",
         State::Closed => "circuit closed",
         State::Open if transition.from == State::HalfOpen && !is_control => "probe failed",
         State::Open => "circuit opened",
@@ -300,7 +301,7 @@ impl fmt::Display for Detail {
     }
 }
 
-impl fmt::Display for Facts<'_> {
+impl fmt::Display for OpeningReason<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let counts = self.stats.counts;
         if counts.calls > 0 {

@@ -54,7 +54,7 @@ fn transitions(circuit: &Circuit) -> usize {
 fn fail(circuit: &Circuit, now: Instant) -> bool {
     let admission = circuit.admit(now);
     if let Ok(permit) = &admission {
-        circuit.settle(permit, FAILED, now);
+        circuit.record(permit, FAILED, now);
     }
     admission.is_ok()
 }
@@ -149,7 +149,7 @@ fn loom_result_racing_a_reset_is_cleared_or_stale() {
             let circuit = circuit(config.clone(), now);
             let permit = circuit.admit(now).unwrap();
             let other = Arc::clone(&circuit);
-            let late = thread::spawn(move || other.settle(&permit, failure, now));
+            let late = thread::spawn(move || other.record(&permit, failure, now));
             circuit.control(Policy::reset);
             late.join().unwrap();
             let snapshot = circuit.snapshot(now);
@@ -194,7 +194,7 @@ fn loom_call_is_admitted_after_it_saw_the_circuit_close() {
 }
 
 #[test]
-fn loom_readiness_follows_the_last_of_two_transitions() {
+fn loom_readiness_matches_the_last_of_two_transitions() {
     loom::model(|| {
         let now = time::now();
         let circuit = circuit(config(), now);
@@ -246,7 +246,7 @@ fn loom_call_counts_in_its_epoch_or_is_stale() {
 }
 
 #[test]
-fn loom_ended_call_is_never_slow_in_flight() {
+fn loom_ended_call_is_not_counted_as_slow_in_flight() {
     loom::model(|| {
         let now = time::now();
         let config = config().slow_ratio(Ratio::ONE).slow_duration(SECOND);

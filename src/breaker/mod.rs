@@ -396,9 +396,9 @@
 
 mod circuit;
 mod config;
-mod defaults;
 #[cfg(feature = "serde")]
-mod file;
+mod config_serde;
+mod defaults;
 mod future;
 mod half_open;
 mod hung_calls;

@@ -25,7 +25,7 @@ const SCHEDULES: u64 = 10_000;
 const STEPS: u64 = 80;
 const SECOND: Duration = Duration::from_secs(1);
 
-struct Run {
+struct Schedule {
     rng: Rng,
     now: Instant,
     circuit: Circuit,
@@ -54,17 +54,18 @@ fn random_schedules_match_the_model() {
     let mut states = std::collections::HashMap::<State, u64>::new();
     for seed in seeds {
         let named = Seed(seed);
-        let mut run = Run::new(Rng::seeded(seed));
+        let mut schedule = Schedule::new(Rng::seeded(seed));
         for _ in 0..STEPS {
-            run.step();
-            *states.entry(run.model.state()).or_default() += 1;
+            schedule.step();
+            *states.entry(schedule.model.state()).or_default() += 1;
             in_outage += u64::from(
-                run.model
+                schedule
+                    .model
                     .probing
                     .is_some_and(|it| it.outage_since.is_some()),
             );
         }
-        run.check_that_a_call_is_admitted_eventually();
+        schedule.check_that_a_call_is_admitted_eventually();
         drop(named);
     }
     if only.is_none() {
@@ -77,7 +78,7 @@ fn random_schedules_match_the_model() {
     }
 }
 
-impl Run {
+impl Schedule {
     fn new(rng: Rng) -> Self {
         let now = time::now();
         let config = random_config(&rng);
@@ -98,10 +99,10 @@ impl Run {
     fn step(&mut self) {
         match self.below(100) {
             0..45 => self.admit(),
-            45..72 => self.settle(),
+            45..72 => self.record(),
             72..78 => self.cancel(),
             78..81 => self.release(),
-            81..95 => self.pass(),
+            81..95 => self.advance_randomly(),
             95 => self.control(Policy::force_open, Model::force_open),
             96 => self.control(Policy::disable, Model::disable),
             97 => self.control(Policy::reset, Model::reset),
@@ -149,7 +150,7 @@ impl Run {
         Some(self.calls.swap_remove(index))
     }
 
-    fn settle(&mut self) {
+    fn record(&mut self) {
         let Some((permit, call)) = self.take() else {
             return;
         };
@@ -161,9 +162,9 @@ impl Run {
             _ => Some(Pushback::None),
         };
         let failure = failed.map(|pushback| Failure::transient().with_pushback(pushback));
-        self.circuit.settle(&permit, failure, self.now);
+        self.circuit.record(&permit, failure, self.now);
         self.model.circuit_state = self.circuit.state();
-        self.model.settle(call, failed);
+        self.model.record(call, failed);
     }
 
     fn cancel(&mut self) {
@@ -182,17 +183,17 @@ impl Run {
         }
     }
 
-    fn pass(&mut self) {
+    fn advance_randomly(&mut self) {
         let wait = match self.below(6) {
             0 => Duration::from_nanos(self.below(1_000)),
             1 => Duration::from_nanos(self.below(1_000_000_000)),
             2..5 => Duration::from_nanos(self.below(20_000_000_000)),
             _ => SECOND * u32::try_from(self.below(86_400 * 30)).unwrap(),
         };
-        self.move_on(wait);
+        self.advance(wait);
     }
 
-    fn move_on(&mut self, wait: Duration) {
+    fn advance(&mut self, wait: Duration) {
         self.now += wait;
         self.model.now += wait.as_nanos();
     }
@@ -210,16 +211,16 @@ impl Run {
         if self.below(4) == 0 {
             let snapshot = self.circuit.snapshot(self.now);
             self.model.expire();
-            let ((calls, failures, slow), consecutive_failures) = self.model.shown();
+            let ((calls, failures, slow), consecutive_failures) = self.model.snapshot_stats();
             assert_eq!(
                 (snapshot.calls(), snapshot.failures(), snapshot.slow()),
                 (calls, failures, slow)
             );
-            assert_eq!(snapshot.failed_probations(), self.model.failed_probations);
+            assert_eq!(snapshot.failed_probations(), self.model.failed_half_opens);
             assert_eq!(snapshot.consecutive_failures(), consecutive_failures);
             assert_eq!(snapshot.stale(), self.model.stale);
             if let Mode::HalfOpen(half_open) = &self.model.mode {
-                assert_eq!(snapshot.probes_in_flight(), half_open.live.len());
+                assert_eq!(snapshot.probes_in_flight(), half_open.running.len());
             }
         }
         assert_eq!(self.circuit.state(), self.model.state());
@@ -240,7 +241,7 @@ impl Run {
         if never || waits.contains(&Duration::MAX) {
             return;
         }
-        self.move_on(SECOND * 1_000_000_000);
+        self.advance(SECOND * 1_000_000_000);
         let before = self.calls.len();
         self.admit();
         // Only a ramp without an end may reject its share.

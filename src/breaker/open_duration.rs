@@ -9,12 +9,12 @@ use super::policy::outage::pushback_limit;
 
 /// A call that failed or was slow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct BadResult {
+pub(super) struct FailedOrSlow {
     /// The time that the service asked callers to wait.
     pub(super) retry_after: Option<Duration>,
 }
 
-impl BadResult {
+impl FailedOrSlow {
     /// Returns `None` if the result is good.
     pub(super) fn new(failure: Option<Failure>, is_slow: bool) -> Option<Self> {
         let retry_after = match failure.map(Failure::requested_pushback) {
@@ -26,8 +26,11 @@ impl BadResult {
 }
 
 /// Returns the requested open duration if [`OnPushback::Trip`] opens the circuit for it.
-pub(super) fn trip_duration(config: &BreakerConfig, bad: BadResult) -> Option<Duration> {
-    let requested = bad.retry_after?.min(config.pushback_max());
+pub(super) fn trip_duration(
+    config: &BreakerConfig,
+    failed_or_slow: FailedOrSlow,
+) -> Option<Duration> {
+    let requested = failed_or_slow.retry_after?.min(config.pushback_max());
     (*config.pushback == OnPushback::Trip && !requested.is_zero()).then_some(requested)
 }
 
@@ -36,17 +39,17 @@ pub(super) fn trip_duration(config: &BreakerConfig, bad: BadResult) -> Option<Du
 pub(super) fn open_duration(
     config: &BreakerConfig,
     failed: u32,
-    bad: BadResult,
+    failed_or_slow: FailedOrSlow,
     outage: Option<Duration>,
-    draw: u64,
+    random: u64,
 ) -> Duration {
     let limit = match outage {
         _ if *config.pushback != OnPushback::Extend => Duration::ZERO,
         Some(lasted) if config.open_max.is_none() => pushback_limit(lasted),
         _ => Duration::MAX,
     };
-    let requested = bad.retry_after.unwrap_or_default().min(limit);
-    jittered_duration(config, failed, draw).max(requested.min(config.pushback_max()))
+    let requested = failed_or_slow.retry_after.unwrap_or_default().min(limit);
+    jittered_duration(config, failed, random).max(requested.min(config.pushback_max()))
 }
 
 /// Returns `open_base · 2^failed`, limited by the configured maximum.
@@ -59,13 +62,13 @@ pub(super) fn backoff_duration(config: &BreakerConfig, failed: u32) -> Duration 
 }
 
 /// Returns the backoff duration, shortened by a uniformly random part of up to `jitter`.
-fn jittered_duration(config: &BreakerConfig, failed: u32, draw: u64) -> Duration {
+fn jittered_duration(config: &BreakerConfig, failed: u32, random: u64) -> Duration {
     let full = backoff_duration(config, failed);
     let Ok(nanos) = u64::try_from(full.as_nanos()) else {
         return full;
     };
     let span = u128::from(config.jitter.of(nanos));
-    let cut = span.saturating_mul(u128::from(draw)) >> u64::BITS;
+    let cut = span.saturating_mul(u128::from(random)) >> u64::BITS;
     Duration::from_nanos(nanos.saturating_sub(u64::try_from(cut).unwrap_or(0)))
 }
 
@@ -115,9 +118,9 @@ mod tests {
     fn jitter_is_uniform() {
         let config = config(SECOND, SECOND, Ratio::hundredths(50));
         let mut parts = [0_u32; 10];
-        let draws = 10_000_u64;
-        for n in 0..draws {
-            let time = jittered_duration(&config, 0, n * (u64::MAX / draws));
+        let samples = 10_000_u64;
+        for n in 0..samples {
+            let time = jittered_duration(&config, 0, n * (u64::MAX / samples));
             let part = (time.as_nanos() - 500_000_000) * 10 / 500_000_000;
             parts[usize::try_from(part).unwrap().min(9)] += 1;
         }
@@ -131,13 +134,13 @@ mod tests {
             more in 0_u64..u64::MAX,
             percent in 0_u8..=100,
             failed: u32,
-            draw: u64,
+            random: u64,
         ) {
             let base = Duration::from_nanos(base);
             let cap = base.saturating_add(Duration::from_nanos(more));
             let jitter = Ratio::percent(percent).unwrap();
-            let full = jittered_duration(&config(base, cap, Ratio::ZERO), failed, draw);
-            let time = jittered_duration(&config(base, cap, jitter), failed, draw);
+            let full = jittered_duration(&config(base, cap, Ratio::ZERO), failed, random);
+            let time = jittered_duration(&config(base, cap, jitter), failed, random);
             prop_assert!(time <= full && full <= cap && full >= base);
             let floor = u128::from(100 - percent) * full.as_nanos() / 100;
             prop_assert!(time.as_nanos() >= floor);

@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use crate::value::Ratio;
 
 use super::config::{BreakerConfig, Rule};
-use super::policy::outage::Evidence;
+use super::policy::outage::OutageDetector;
 use super::state::Cause;
 use super::window::Counts;
 
@@ -20,7 +20,7 @@ pub(super) struct CallStats {
 pub(super) fn cause(
     config: &BreakerConfig,
     stats: CallStats,
-    evidence: &Evidence,
+    detector: &OutageDetector,
 ) -> Option<Cause> {
     let limit = config.consecutive_failures.map(NonZeroU32::get);
     if limit.is_some_and(|limit| stats.consecutive_failures >= limit) {
@@ -33,15 +33,16 @@ pub(super) fn cause(
     let reached = |ratio: Option<Ratio>, part, whole| {
         ratio.is_some_and(|ratio| ratio.is_reached(part, whole))
     };
-    let lease = *config.probe_lease;
-    let (calls, is_proven) = match config.chosen_rule() {
-        Rule::Outage => (ended.calls, evidence.is_outage(lease)),
-        Rule::Ratio if *config.overdue_factor != 0 => {
-            (evidence.with_pending(ended, config.window, lease), true)
-        }
+    let time_limit = *config.probe_lease;
+    let (calls, is_confirmed) = match config.chosen_rule() {
+        Rule::Outage => (ended.calls, detector.is_outage(time_limit)),
+        Rule::Ratio if *config.overdue_factor != 0 => (
+            detector.calls_with_pending(ended, config.window, time_limit),
+            true,
+        ),
         Rule::Ratio | Rule::Textbook => (ended.calls, true),
     };
-    if is_proven && reached(*config.failure_ratio, ended.failures, calls) {
+    if is_confirmed && reached(*config.failure_ratio, ended.failures, calls) {
         return Some(Cause::FailureRatio);
     }
     reached(config.slow_ratio, ended.slow, ended.calls).then_some(Cause::SlowRatio)

@@ -26,7 +26,7 @@ pub(super) enum Role {
     /// A probe. Its result decides whether the circuit closes.
     Probe(ProbeId),
     /// A call that passes only because of a trial. The circuit does not learn from it.
-    Unadmitted,
+    DryRun,
 }
 
 impl Permit {
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn age_grows_until_it_is_fixed() {
+    fn call_age_stops_growing_at_the_response() {
         let mut permit = Permit::new(Epoch::FIRST, Role::Call(None), 3);
         assert_eq!(permit.age(5).as_nanos(), 2);
         assert_eq!(permit.age(2).as_nanos(), 0, "an earlier clock reading");

@@ -18,11 +18,11 @@
 //! The invariants of the probes are in `half_open`.
 
 mod control;
+mod dry_run;
 mod expiry;
 pub(super) mod old_keys;
 pub(super) mod outage;
 mod transitions;
-mod trial;
 
 use std::time::Duration;
 
@@ -31,13 +31,13 @@ use crate::time::Instant;
 
 use super::config::BreakerConfig;
 use super::half_open::{HalfOpen, ProbeId, ProbeResult};
-use super::hung_calls::{Cancellation, Departures};
-use super::open_duration::{BadResult, trip_duration};
+use super::hung_calls::{CancelGroups, Cancellation};
+use super::open_duration::{FailedOrSlow, trip_duration};
 use super::opening::{self, CallStats};
 use super::ramp::Ramp;
 use super::state::{AdmittedAs, Cause, Epoch, Mode, Phase, Rejected, State, Transition};
 
-use outage::Evidence;
+use outage::OutageDetector;
 
 #[derive(Debug)]
 enum CircuitState {
@@ -59,13 +59,13 @@ pub(super) struct Policy {
     epoch: Epoch,
     state: CircuitState,
     /// The state that was last reported. It differs from `state` during a trial.
-    shown: State,
-    pub(super) failed_probations: u32,
+    last_visible: State,
+    pub(super) failed_half_opens: u32,
     pub(super) last_cause: Option<Cause>,
     opened_by: CallStats,
-    pub(super) evidence: Evidence,
+    pub(super) detector: OutageDetector,
     expiry: FailureExpiry,
-    departures: Departures,
+    cancel_groups: CancelGroups,
     /// `Some` while the circuit goes back and forth between open and half-open.
     probing: Option<Probing>,
 }
@@ -88,7 +88,7 @@ impl Policy {
             CircuitState::Disabled
         };
         Self {
-            shown: if config.enabled {
+            last_visible: if config.enabled {
                 State::Closed
             } else {
                 State::Disabled
@@ -96,12 +96,12 @@ impl Policy {
             config,
             epoch: Epoch::FIRST,
             state,
-            failed_probations: 0,
+            failed_half_opens: 0,
             last_cause: None,
             opened_by: CallStats::default(),
-            evidence: Evidence::default(),
+            detector: OutageDetector::default(),
             expiry: FailureExpiry::default(),
-            departures: Departures::default(),
+            cancel_groups: CancelGroups::default(),
             probing: None,
         }
     }
@@ -111,13 +111,13 @@ impl Policy {
         &mut self,
         now: Instant,
     ) -> (Result<AdmittedAs, Rejected>, Option<Transition>) {
-        let transition = match (&self.state, self.lapsed_at(now)) {
-            (_, Some(lapsed)) => Some(self.lapse(lapsed)),
+        let transition = match (&self.state, self.open_state_expired_at(now)) {
+            (_, Some(expired_at)) => Some(self.close_after_expiry(expired_at)),
             (&CircuitState::Open(Some(until)), _) if until <= now => {
-                Some(self.begin_probation(until))
+                Some(self.enter_half_open(until))
             }
-            _ if self.do_probes_survive(now) => {
-                self.evidence.reset_streak();
+            _ if self.probes_suggest_recovery(now) => {
+                self.detector.reset_streak();
                 Some(self.close(now))
             }
             _ => None,
@@ -131,7 +131,7 @@ impl Policy {
             }
             CircuitState::HalfOpen(half_open) => {
                 if let Some(lasted) = outage {
-                    self.evidence.make_up_for_pause(half_open, lasted, now);
+                    self.detector.admit_all_after_idle(half_open, lasted, now);
                 }
                 half_open.admit(now).map(AdmittedAs::Probe)
             }
@@ -148,21 +148,21 @@ impl Policy {
     pub(super) fn evaluate(
         &mut self,
         epoch: Epoch,
-        bad: BadResult,
+        failed_or_slow: FailedOrSlow,
         stats: CallStats,
         now: Instant,
-        draw: u64,
+        random: u64,
     ) -> Option<Transition> {
         if !self.may_open(epoch) {
             return None;
         }
-        let transition = if let Some(retry_after) = trip_duration(&self.config, bad) {
+        let transition = if let Some(retry_after) = trip_duration(&self.config, failed_or_slow) {
             self.open(now, retry_after, Cause::Pushback)
         } else {
-            let cause = opening::cause(&self.config, stats, &self.evidence)?;
-            let is_outage = cause == Cause::FailureRatio && self.config.closes_at_first_sign();
+            let cause = opening::cause(&self.config, stats, &self.detector)?;
+            let is_outage = cause == Cause::FailureRatio && self.config.closes_early();
             self.begin_probing(is_outage.then_some(now));
-            self.open(now, self.open_duration(bad, now, draw), cause)
+            self.open(now, self.open_duration(failed_or_slow, now, random), cause)
         };
         self.opened_by = stats;
         Some(transition)
@@ -170,24 +170,25 @@ impl Policy {
 
     /// Records the result of a probe of `epoch`. `bad` is `None` if the probe succeeded. It has
     /// `held` its lease for this time.
-    pub(super) fn settle(
+    pub(super) fn record_probe(
         &mut self,
         epoch: Epoch,
         probe: ProbeId,
-        bad: Option<BadResult>,
+        failed_or_slow: Option<FailedOrSlow>,
         held: Duration,
         now: Instant,
-        draw: u64,
+        random: u64,
     ) -> (ProbeResult, Option<Transition>) {
         let Some(half_open) = self.half_open(epoch) else {
-            return self.settle_late(epoch, bad.is_none(), held, now);
+            return self.record_late_probe(epoch, failed_or_slow.is_none(), held, now);
         };
-        let result = half_open.settle(probe, bad.is_none());
-        let trips = bad.is_some_and(|bad| trip_duration(&self.config, bad).is_some());
+        let result = half_open.record(probe, failed_or_slow.is_none());
+        let trips = failed_or_slow
+            .is_some_and(|failed_or_slow| trip_duration(&self.config, failed_or_slow).is_some());
         let transition = match result {
             ProbeResult::Passed => Some(self.close(now)),
-            ProbeResult::Failed => Some(self.reopen(now, bad, draw)),
-            ProbeResult::Undecided if trips => Some(self.reopen(now, bad, draw)),
+            ProbeResult::Failed => Some(self.reopen(now, failed_or_slow, random)),
+            ProbeResult::Undecided if trips => Some(self.reopen(now, failed_or_slow, random)),
             ProbeResult::Undecided | ProbeResult::Late => None,
         };
         (result, transition)
@@ -196,12 +197,12 @@ impl Policy {
     /// Counts probes as failed if their lease has ended.
     ///
     /// If this opens the circuit, the open duration begins when the lease ended, not at `now`.
-    pub(super) fn expire(&mut self, now: Instant, draw: u64) -> Option<Transition> {
+    pub(super) fn expire(&mut self, now: Instant, random: u64) -> Option<Transition> {
         let CircuitState::HalfOpen(half_open) = &mut self.state else {
             return None;
         };
-        let lost = half_open.expire(now)?;
-        Some(self.reopen(lost, None, draw))
+        let failed_at = half_open.expire(now)?;
+        Some(self.reopen(failed_at, None, random))
     }
 
     /// Ends a probe of `epoch` without a result. Returns true if this released its slot.
@@ -213,7 +214,7 @@ impl Policy {
 
     /// Returns whether a call would be admitted.
     pub(super) fn would_admit(&mut self, now: Instant) -> Result<(), Rejected> {
-        if self.lapsed_at(now).is_some() || self.do_probes_survive(now) {
+        if self.open_state_expired_at(now).is_some() || self.probes_suggest_recovery(now) {
             return Ok(());
         }
         match &mut self.state {
@@ -242,10 +243,10 @@ impl Policy {
         age: Duration,
         now: Instant,
     ) -> bool {
-        let usual = self.evidence.results.usual_duration();
-        let run = self.evidence.results.streak();
+        let usual = self.detector.history.usual_duration();
+        let streak = self.detector.history.streak();
         how.is_failure(&self.config, age, usual)
-            && self.departures.counts(&self.config, run, age, now)
+            && self.cancel_groups.counts(&self.config, streak, age, now)
     }
 
     pub(super) fn phase(&self) -> Phase {

@@ -8,17 +8,17 @@ use crate::time::{self, Instant};
 
 use super::config::{BreakerConfig, OnPushback};
 use super::half_open::{ProbeId, ProbeResult};
-use super::open_duration::BadResult;
+use super::open_duration::FailedOrSlow;
 use super::opening::CallStats;
 use super::policy::Policy;
 use super::state::{AdmittedAs, Cause, Epoch, Mode, Opened, State, Transition};
 use super::window::Counts;
 
 const SECOND: Duration = Duration::from_secs(1);
-const FAILED: BadResult = BadResult { retry_after: None };
+const FAILED: FailedOrSlow = FailedOrSlow { retry_after: None };
 
-fn asks(wait: Duration) -> BadResult {
-    BadResult {
+fn with_retry_after(wait: Duration) -> FailedOrSlow {
+    FailedOrSlow {
         retry_after: Some(wait),
     }
 }
@@ -52,13 +52,13 @@ impl Fixture {
         self.policy.phase().epoch
     }
 
-    fn evaluate(&mut self, bad: BadResult, stats: Counts) -> Option<Transition> {
+    fn evaluate(&mut self, failed_or_slow: FailedOrSlow, stats: Counts) -> Option<Transition> {
         let (epoch, now) = (self.epoch(), self.now);
         let stats = CallStats {
             counts: stats,
             consecutive_failures: 0,
         };
-        self.policy.evaluate(epoch, bad, stats, now, 0)
+        self.policy.evaluate(epoch, failed_or_slow, stats, now, 0)
     }
 
     fn trip(&mut self) -> Opened {
@@ -80,20 +80,20 @@ impl Fixture {
         }
     }
 
-    fn settle(&mut self, bad: Option<BadResult>) -> Option<Transition> {
+    fn record_probe(&mut self, failed_or_slow: Option<FailedOrSlow>) -> Option<Transition> {
         let probe = self.probe();
         let (epoch, now) = (self.epoch(), self.now);
         self.policy
-            .settle(epoch, probe, bad, Duration::ZERO, now, 0)
+            .record_probe(epoch, probe, failed_or_slow, Duration::ZERO, now, 0)
             .1
     }
 
     /// Ends the open duration and fails the probes.
-    fn fail_probation(&mut self) -> Opened {
+    fn fail_probes(&mut self) -> Opened {
         self.now = self.open_until().expect("open for a limited time");
-        self.settle(Some(FAILED));
-        self.settle(Some(FAILED));
-        opened(self.settle(Some(FAILED)))
+        self.record_probe(Some(FAILED));
+        self.record_probe(Some(FAILED));
+        opened(self.record_probe(Some(FAILED)))
     }
 }
 
@@ -131,11 +131,14 @@ fn opens_only_at_min_calls_and_failure_ratio() {
 fn slow_calls_open_circuit_only_with_slow_ratio() {
     let all_slow = counts(20, 0, 20);
     let mut off = Fixture::new(config());
-    assert_eq!(off.evaluate(BadResult::default(), all_slow), None);
+    assert_eq!(off.evaluate(FailedOrSlow::default(), all_slow), None);
     let mut on = Fixture::new(config().slow_ratio(Ratio::ONE));
-    assert_eq!(on.evaluate(BadResult::default(), counts(20, 0, 19)), None);
     assert_eq!(
-        opened(on.evaluate(BadResult::default(), all_slow)).cause,
+        on.evaluate(FailedOrSlow::default(), counts(20, 0, 19)),
+        None
+    );
+    assert_eq!(
+        opened(on.evaluate(FailedOrSlow::default(), all_slow)).cause,
         Cause::SlowRatio
     );
 }
@@ -168,7 +171,7 @@ fn late_failure_from_earlier_epoch_is_ignored_b1() {
     };
     let transition = fixture
         .policy
-        .evaluate(early, asks(SECOND), all, fixture.now, 0);
+        .evaluate(early, with_retry_after(SECOND), all, fixture.now, 0);
     assert_eq!(transition, None);
 }
 
@@ -191,7 +194,7 @@ fn open_circuit_admits_probe_only_after_open_duration_b2() {
 fn open_duration_doubles_up_to_the_maximum_b3() {
     let mut fixture = Fixture::new(config());
     let first = fixture.trip().duration;
-    let later = [(); 7].map(|()| fixture.fail_probation().duration);
+    let later = [(); 7].map(|()| fixture.fail_probes().duration);
     let seconds = later.map(|time| time.unwrap().as_secs());
     assert_eq!(first, Some(5 * SECOND));
     assert_eq!(seconds, [10, 20, 40, 80, 160, 300, 300]);
@@ -201,15 +204,15 @@ fn open_duration_doubles_up_to_the_maximum_b3() {
 fn closing_resets_the_open_duration_b3() {
     let mut fixture = Fixture::new(config());
     fixture.trip();
-    fixture.fail_probation();
+    fixture.fail_probes();
     fixture.now = fixture.open_until().unwrap();
-    assert!(fixture.settle(None).is_none() && fixture.settle(None).is_none());
-    assert_eq!(fixture.settle(None).unwrap().to, State::Closed);
+    assert!(fixture.record_probe(None).is_none() && fixture.record_probe(None).is_none());
+    assert_eq!(fixture.record_probe(None).unwrap().to, State::Closed);
     assert_eq!(fixture.trip().duration, Some(5 * SECOND));
 }
 
 #[test]
-fn hung_probe_reopens_circuit_from_the_end_of_its_lease_b4() {
+fn hung_probe_reopens_circuit_as_of_its_time_limit_b4() {
     let config = config().probes(1).probe_successes(1).forget_failures(true);
     let mut fixture = Fixture::new(config);
     fixture.trip();
@@ -219,13 +222,14 @@ fn hung_probe_reopens_circuit_from_the_end_of_its_lease_b4() {
     let noticed = began + 3600 * SECOND;
     assert!(fixture.policy.expire(noticed, 0).is_some());
     assert_eq!(fixture.open_until(), Some(began + 40 * SECOND));
-    let (result, transition) = fixture
-        .policy
-        .settle(epoch, probe, None, 3600 * SECOND, noticed, 0);
+    let (result, transition) =
+        fixture
+            .policy
+            .record_probe(epoch, probe, None, 3600 * SECOND, noticed, 0);
     assert_eq!((result, transition), (ProbeResult::Late, None));
     let (admission, closed) = fixture.policy.admit(noticed);
     assert_eq!(admission, Ok(AdmittedAs::Call), "B6");
-    assert!(closed.is_some_and(|transition| transition.is_lapse));
+    assert!(closed.is_some_and(|transition| transition.is_after_expiry));
 }
 
 #[test]
@@ -239,14 +243,17 @@ fn trip_pushback_opens_at_once_for_the_requested_duration() {
         (Duration::MAX, 300 * SECOND),
     ] {
         let mut fixture = Fixture::new(config());
-        let opened = opened(fixture.evaluate(asks(wait), none));
+        let opened = opened(fixture.evaluate(with_retry_after(wait), none));
         assert_eq!(
             (opened.cause, opened.duration),
             (Cause::Pushback, Some(open))
         );
     }
     let mut fixture = Fixture::new(config());
-    assert_eq!(fixture.evaluate(asks(Duration::ZERO), none), None);
+    assert_eq!(
+        fixture.evaluate(with_retry_after(Duration::ZERO), none),
+        None
+    );
 }
 
 #[test]
@@ -255,7 +262,7 @@ fn trip_pushback_never_shortens_the_backoff() {
     fixture.trip();
     for (wait, open) in [(SECOND, 10), (SECOND, 20), (70 * SECOND, 70), (SECOND, 80)] {
         fixture.now = fixture.open_until().unwrap();
-        let opened = opened(fixture.settle(Some(asks(wait))));
+        let opened = opened(fixture.record_probe(Some(with_retry_after(wait))));
         assert_eq!(
             (opened.cause, opened.duration),
             (Cause::Pushback, Some(open * SECOND))
@@ -268,8 +275,11 @@ fn extend_pushback_only_lengthens_the_open_duration() {
     for (wait, open) in [(SECOND, 5), (60 * SECOND, 60), (Duration::MAX, 300)] {
         let config = config().pushback(OnPushback::Extend);
         let mut fixture = Fixture::new(config);
-        assert_eq!(fixture.evaluate(asks(wait), counts(1, 1, 0)), None);
-        let opened = opened(fixture.evaluate(asks(wait), counts(20, 20, 0)));
+        assert_eq!(
+            fixture.evaluate(with_retry_after(wait), counts(1, 1, 0)),
+            None
+        );
+        let opened = opened(fixture.evaluate(with_retry_after(wait), counts(20, 20, 0)));
         assert_eq!(opened.cause, Cause::FailureRatio);
         assert_eq!(opened.duration, Some(open * SECOND));
     }
@@ -279,8 +289,11 @@ fn extend_pushback_only_lengthens_the_open_duration() {
 fn ignored_pushback_counts_as_plain_failure() {
     let config = config().pushback(OnPushback::Ignore);
     let mut fixture = Fixture::new(config);
-    assert_eq!(fixture.evaluate(asks(60 * SECOND), counts(1, 1, 0)), None);
-    let opened = opened(fixture.evaluate(asks(60 * SECOND), counts(20, 20, 0)));
+    assert_eq!(
+        fixture.evaluate(with_retry_after(60 * SECOND), counts(1, 1, 0)),
+        None
+    );
+    let opened = opened(fixture.evaluate(with_retry_after(60 * SECOND), counts(20, 20, 0)));
     assert_eq!(opened.duration, Some(5 * SECOND));
 }
 
@@ -289,9 +302,9 @@ fn probe_with_trip_pushback_reopens_at_once() {
     let mut fixture = Fixture::new(config());
     fixture.trip();
     fixture.now = fixture.open_until().unwrap();
-    let opened = opened(fixture.settle(Some(asks(42 * SECOND))));
+    let opened = opened(fixture.record_probe(Some(with_retry_after(42 * SECOND))));
     assert_eq!(opened.duration, Some(42 * SECOND));
-    assert_eq!(fixture.policy.failed_probations, 1);
+    assert_eq!(fixture.policy.failed_half_opens, 1);
 }
 
 #[test]
@@ -305,7 +318,7 @@ fn reset_closes_every_state_and_resets_backoff() {
     for control in control {
         let mut fixture = Fixture::new(config());
         fixture.trip();
-        fixture.fail_probation();
+        fixture.fail_probes();
         let _ = control(&mut fixture.policy, fixture.now);
         let before = fixture.epoch();
         assert_eq!(fixture.policy.reset().to, State::Closed);
@@ -319,8 +332,8 @@ fn open_for_max_duration_lasts_until_reset() {
     let mut fixture = Fixture::new(config());
     let transition = fixture.policy.open_for(Duration::MAX, fixture.now);
     assert_eq!(transition.opened.map(|opened| opened.duration), Some(None));
-    let ages = fixture.now + 1_000_000_000 * SECOND;
-    assert_eq!(fixture.policy.admit(ages).0.unwrap_err().until, None);
+    let far_future = fixture.now + 1_000_000_000 * SECOND;
+    assert_eq!(fixture.policy.admit(far_future).0.unwrap_err().until, None);
     let _ = fixture.policy.open_for(Duration::ZERO, fixture.now);
     fixture.probe();
 }
@@ -339,6 +352,6 @@ fn reconfigure_keeps_current_open_and_half_open_phase() {
     fixture.now = fixture.open_until().unwrap();
     fixture.probe();
     fixture.policy.reconfigure(one);
-    assert!(fixture.settle(None).is_none() && fixture.settle(None).is_none());
-    assert_eq!(fixture.settle(None).unwrap().to, State::Closed);
+    assert!(fixture.record_probe(None).is_none() && fixture.record_probe(None).is_none());
+    assert_eq!(fixture.record_probe(None).unwrap().to, State::Closed);
 }

@@ -14,7 +14,7 @@ use crate::value::Name;
 use super::state::{Epoch, State, Transition};
 
 /// The rejections that the layer can make.
-pub(super) const KINDS: [Kind; 2] = [Kind::CircuitOpen, Kind::DeadlineExceeded];
+pub(super) const REJECTION_KINDS: [Kind; 2] = [Kind::CircuitOpen, Kind::DeadlineExceeded];
 
 #[derive(Debug)]
 pub(super) struct Reports {
@@ -31,27 +31,27 @@ pub(super) struct Reports {
 
 impl Reports {
     pub(super) fn new(name: Name) -> Self {
-        let scope = Labels::new("breaker", name);
+        let labels = Labels::new("breaker", name);
         let gauge = |state: State| {
-            scope.gauge_by(
+            labels.gauge_by(
                 "mainstay_breaker_state",
                 "Circuits in each state.",
                 &[("state", state.label())],
             )
         };
         let transitions = |state: State| {
-            scope.counter_by(
+            labels.counter_by(
                 "mainstay_breaker_transitions_total",
                 "Changes of a circuit's state, by the new state.",
                 &[("to", state.label())],
             )
         };
         let reports = Self {
-            stale: scope.counter(
+            stale: labels.counter(
                 "mainstay_breaker_stale_total",
                 "Results that came too late to count.",
             ),
-            probes: scope.gauge(
+            probes: labels.gauge(
                 "mainstay_breaker_probes_in_flight",
                 "Calls that test a half-open circuit.",
             ),
@@ -61,7 +61,7 @@ impl Reports {
             changed: Arc::new(Notify::new()),
             #[cfg(test)]
             reported: sync::Lock::default(),
-            calls: Calls::new(scope, &KINDS),
+            calls: Calls::new(labels, &REJECTION_KINDS),
         };
         for_state(&reports.states, State::Closed).increment(1.0);
         reports
@@ -78,8 +78,8 @@ impl Reports {
     }
 
     /// Returns when the circuit last began or stopped to reject calls, or `None` if it never did.
-    pub(super) fn turned(&self) -> Option<Instant> {
-        self.latest.borrow().turned
+    pub(super) fn admission_changed_at(&self) -> Option<Instant> {
+        self.latest.borrow().admission_changed_at
     }
 
     /// Notified when a call that was rejected may be admitted.
@@ -131,7 +131,7 @@ impl Reports {
                 let admitted = latest.state.admits();
                 let changed = latest.update(transition);
                 if latest.state.admits() != admitted {
-                    latest.turned = Some(now);
+                    latest.admission_changed_at = Some(now);
                 }
                 changed
             };
@@ -146,14 +146,14 @@ impl Reports {
 pub(super) struct LatestState {
     epoch: Epoch,
     state: State,
-    turned: Option<Instant>,
+    admission_changed_at: Option<Instant>,
 }
 
 impl LatestState {
     pub(super) const FIRST: Self = Self {
         epoch: Epoch::FIRST,
         state: State::Closed,
-        turned: None,
+        admission_changed_at: None,
     };
 
     /// Stores a transition unless a newer one is known. Returns true if the state changed.
@@ -221,7 +221,7 @@ mod tests {
             to,
             epoch,
             opened: None,
-            is_lapse: false,
+            is_after_expiry: false,
         };
         let (first, second) = (Epoch::FIRST.next(), Epoch::FIRST.next().next());
         let mut latest = LatestState::FIRST;

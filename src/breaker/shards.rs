@@ -191,10 +191,10 @@ impl Shards {
     }
 
     /// Forgets the bad results before the `newest` call. A window by time forgets them by itself.
-    pub(super) fn forget_bad(&self, newest: Option<Sample>) {
+    pub(super) fn forget_failed_and_slow(&self, newest: Option<Sample>) {
         let shard = self.by_thread.mine().lock();
         if let ShardWindow::Count(window) = &shard.window {
-            window.lock().forget_bad(newest);
+            window.lock().forget_failed_and_slow(newest);
         }
         let kept = newest.is_some_and(|sample| sample.failed);
         let count = &self.consecutive_failures;

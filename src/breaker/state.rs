@@ -314,7 +314,7 @@ pub(super) struct Transition {
     pub(super) epoch: Epoch,
     pub(super) opened: Option<Opened>,
     /// True if the circuit closed without a probe, because its bad results had expired.
-    pub(super) is_lapse: bool,
+    pub(super) is_after_expiry: bool,
 }
 
 /// Why the circuit opened, and for how long.

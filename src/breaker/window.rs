@@ -99,8 +99,8 @@ pub(super) struct TimeWindow {
     width: u64,
     buckets: Box<[Counts]>,
     /// The current bucket, and the time at which the next one begins.
-    head: usize,
-    head_ends: u64,
+    current: usize,
+    current_ends: u64,
     total: Counts,
 }
 
@@ -111,8 +111,8 @@ impl TimeWindow {
         Self {
             width,
             buckets: vec![Counts::default(); usize::from(buckets)].into(),
-            head: 0,
-            head_ends: width,
+            current: 0,
+            current_ends: width,
             total: Counts::default(),
         }
     }
@@ -121,7 +121,7 @@ impl TimeWindow {
     #[inline]
     pub(super) fn record(&mut self, now: u64, sample: Sample) {
         self.advance(now);
-        if let Some(bucket) = self.buckets.get_mut(self.head) {
+        if let Some(bucket) = self.buckets.get_mut(self.current) {
             bucket.add(sample);
             self.total.add(sample);
         }
@@ -140,23 +140,23 @@ impl TimeWindow {
     /// Drops the buckets that have left the window by `now`.
     fn advance(&mut self, now: u64) {
         // The current bucket has not ended.
-        let Some(late) = now.checked_sub(self.head_ends) else {
+        let Some(late) = now.checked_sub(self.current_ends) else {
             return;
         };
         let steps = late.checked_div(self.width).unwrap_or(0).saturating_add(1);
-        self.head_ends = self
-            .head_ends
+        self.current_ends = self
+            .current_ends
             .saturating_add(steps.saturating_mul(self.width));
         if usize::try_from(steps).unwrap_or(usize::MAX) >= self.buckets.len() {
             self.clear();
             return;
         }
         for _ in 0..steps {
-            self.head = self.head.saturating_add(1);
-            if self.head >= self.buckets.len() {
-                self.head = 0;
+            self.current = self.current.saturating_add(1);
+            if self.current >= self.buckets.len() {
+                self.current = 0;
             }
-            if let Some(bucket) = self.buckets.get_mut(self.head) {
+            if let Some(bucket) = self.buckets.get_mut(self.current) {
                 self.total.remove(std::mem::take(bucket));
             }
         }
@@ -205,7 +205,7 @@ impl CountWindow {
     }
 
     /// Starts again with the `newest` call, if any earlier call was bad.
-    pub(super) fn forget_bad(&mut self, newest: Option<Sample>) {
+    pub(super) fn forget_failed_and_slow(&mut self, newest: Option<Sample>) {
         let mut own = Counts::default();
         newest.inspect(|sample| own.add(*sample));
         if self.total.failures > own.failures || self.total.slow > own.slow {
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn count_window_slides() {
+    fn full_count_window_drops_its_oldest_call() {
         for many in [9, 10, 11, 100_000] {
             let mut window = CountWindow::new(10);
             window.record(Sample::FAILED);

@@ -285,14 +285,16 @@ fn changes(checks: &[Arc<RunningCheck>], stacks: &[CollectedStack], now: Instant
             HealthState::Fails => "check fails",
             HealthState::Passes | HealthState::Unknown => "check passes",
         };
-        let changed = results.changed();
-        changes.extend(changed.map(|changed| (changed, check.name.as_str(), None, event)));
+        let changed_at = results.changed();
+        changes.extend(changed_at.map(|at| (at, check.name.as_str(), None, event)));
     }
     for stack in stacks {
         let keys = stack.keys.iter().map(|key| (Some(&*key.name), key));
         for (key, instance) in keys.chain([(None, stack)]) {
             let circuits = instance.stack.parts().iter().filter_map(|part| match part {
-                Part::Breaker(breaker) => Some((breaker.turned()?, breaker.state().admits())),
+                Part::Breaker(breaker) => {
+                    Some((breaker.admission_changed_at()?, breaker.state().admits()))
+                }
                 _ => None,
             });
             changes.extend(circuits.map(|(changed, admits)| {

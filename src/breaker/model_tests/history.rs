@@ -5,7 +5,7 @@ use super::model::Time;
 #[derive(Default)]
 pub(super) struct History {
     /// The start and the end of each failure since the last success.
-    pub(super) run: Vec<(Time, Time)>,
+    pub(super) streak: Vec<(Time, Time)>,
     /// True if a failure came before a success.
     is_flaky: bool,
     /// True if another call was in flight at a failure of the run.
@@ -17,36 +17,36 @@ pub(super) struct History {
 
 impl History {
     pub(super) fn succeed(&mut self, took: Time) {
-        self.is_flaky |= !std::mem::take(&mut self.run).is_empty();
+        self.is_flaky |= !std::mem::take(&mut self.streak).is_empty();
         self.longest_success = self.longest_success.max(Some(took));
     }
 
     pub(super) fn fail(&mut self, began: Time, now: Time, in_flight: usize) {
-        self.is_concurrent = in_flight > 0 || (self.is_concurrent && !self.run.is_empty());
-        self.run.push((began, now));
+        self.is_concurrent = in_flight > 0 || (self.is_concurrent && !self.streak.is_empty());
+        self.streak.push((began, now));
     }
 
-    pub(super) fn shortest_pause(&self, outage: Time) -> Time {
+    pub(super) fn min_idle_time(&self, outage: Time) -> Time {
         (outage / 100).max(Time::from(!self.is_concurrent) * 10_000_000_000)
     }
 
     pub(super) fn began(&self) -> Time {
-        self.run.first().map_or(Time::MAX, |first| first.0)
+        self.streak.first().map_or(Time::MAX, |first| first.0)
     }
 
     fn lasted(&self) -> Time {
-        self.run.last().map_or(0, |last| last.1 - self.began())
+        self.streak.last().map_or(0, |last| last.1 - self.began())
     }
 
-    fn slow_failure(&self) -> Time {
-        let sum: Time = self.run.iter().map(|(began, ended)| ended - began).sum();
-        4 * (sum / self.run.len().max(1) as Time)
+    fn failure_tail_duration(&self) -> Time {
+        let sum: Time = self.streak.iter().map(|(began, ended)| ended - began).sum();
+        4 * (sum / self.streak.len().max(1) as Time)
     }
 
     /// Returns whether a probe of this age is a sign of life, or `None` if statistics decide.
-    pub(super) fn survives(&self, age: Time) -> Option<bool> {
+    pub(super) fn suggests_recovery(&self, age: Time) -> Option<bool> {
         match self.longest_success {
-            _ if age <= self.slow_failure() => Some(false),
+            _ if age <= self.failure_tail_duration() => Some(false),
             None => Some(true),
             Some(_) => None,
         }
@@ -55,7 +55,7 @@ impl History {
     /// Returns whether the service is down, or `None` if only statistics can decide that.
     pub(super) fn is_outage(&self, in_flight: usize) -> Option<bool> {
         if self
-            .run
+            .streak
             .last()
             .is_none_or(|last| last.0 < self.latest_success)
         {
@@ -63,7 +63,7 @@ impl History {
         }
         // The circuit computes with floats, so the longest success gets a margin.
         let delay = self
-            .slow_failure()
+            .failure_tail_duration()
             .min(2 * self.longest_success.unwrap_or(0));
         (!self.is_flaky && in_flight == 0 && self.lasted() >= 10 * delay).then_some(true)
     }

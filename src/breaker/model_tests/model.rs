@@ -22,12 +22,12 @@ pub(super) struct Model {
     pub(super) now: Time,
     pub(super) mode: Mode,
     pub(super) epoch: u64,
-    pub(super) failed_probations: u32,
+    pub(super) failed_half_opens: u32,
     pub(super) stale: u64,
     consecutive_failures: u32,
     /// The calls, failures, slow calls and consecutive failures that opened the circuit.
     opened_by: ((u64, u64, u64), u32),
-    kept: Vec<Kept>,
+    recorded: Vec<RecordedCall>,
     pub(super) probing: Option<Probing>,
     history: History,
     in_flight: usize,
@@ -39,7 +39,7 @@ pub(super) struct Model {
 }
 
 #[derive(Clone, Copy)]
-struct Kept {
+struct RecordedCall {
     at: Time,
     failed: bool,
     slow: bool,
@@ -69,11 +69,11 @@ impl Model {
             now: 0,
             mode: Mode::Closed(None),
             epoch: 0,
-            failed_probations: 0,
+            failed_half_opens: 0,
             stale: 0,
             consecutive_failures: 0,
             opened_by: Default::default(),
-            kept: Vec::new(),
+            recorded: Vec::new(),
             probing: None,
             history: History::default(),
             in_flight: 0,
@@ -93,7 +93,7 @@ impl Model {
     }
 
     /// Returns the statistics of a snapshot: calls, failures and slow calls; consecutive failures.
-    pub(super) fn shown(&self) -> ((u64, u64, u64), u32) {
+    pub(super) fn snapshot_stats(&self) -> ((u64, u64, u64), u32) {
         match self.mode {
             Mode::Open(_) | Mode::HalfOpen(_) => self.opened_by,
             _ => (self.counts(), self.consecutive_failures),
@@ -101,32 +101,34 @@ impl Model {
     }
 
     pub(super) fn expire(&mut self) {
-        let (now, lease) = (self.now, *self.config.probe_lease);
+        let (now, time_limit) = (self.now, *self.config.probe_lease);
         let Mode::HalfOpen(half_open) = &mut self.mode else {
             return;
         };
-        let (expired, live): (Vec<_>, _) = half_open
-            .live
+        let (expired, running): (Vec<_>, _) = half_open
+            .running
             .iter()
-            .partition(|it| later(it.started, lease) <= now);
-        half_open.live = live;
+            .partition(|it| later(it.started, time_limit) <= now);
+        half_open.running = running;
         half_open.failures += expired.len();
         let has_failed = half_open.failures > half_open.allowed - half_open.needed;
         if let Some(last) = expired.last().filter(|_| has_failed) {
-            self.reopen(later(last.started, lease), None);
+            self.reopen(later(last.started, time_limit), None);
         }
     }
 
     pub(super) fn admit(&mut self, id: u64) -> Option<Call> {
         self.expire();
-        self.lapse();
+        self.close_after_expiry();
         let now = self.now;
-        let outage = self.outage().map(|age| self.history.shortest_pause(age));
+        let outage = self.outage().map(|age| self.history.min_idle_time(age));
         if let (Mode::HalfOpen(half_open), Some(_)) = (&self.mode, outage) {
-            let third = half_open.live.get(2);
-            let survives = third.map_or(Some(false), |it| self.history.survives(now - it.started));
-            if survives.unwrap_or(self.circuit_state == State::Closed) {
-                self.history.run.clear();
+            let third = half_open.running.get(2);
+            let suggests_recovery = third.map_or(Some(false), |it| {
+                self.history.suggests_recovery(now - it.started)
+            });
+            if suggests_recovery.unwrap_or(self.circuit_state == State::Closed) {
+                self.history.streak.clear();
                 self.close(self.now);
             }
         }
@@ -149,7 +151,7 @@ impl Model {
                     hang_after,
                     allowed: usize::from(*self.config.probes),
                     needed: usize::from(*self.config.probe_successes),
-                    live: Vec::new(),
+                    running: Vec::new(),
                     successes: 0,
                     failures: 0,
                 }));
@@ -171,7 +173,7 @@ impl Model {
     }
 
     /// Records the result of a call; `None` is a success.
-    pub(super) fn settle(&mut self, call: Call, failed: Option<Pushback>) {
+    pub(super) fn record(&mut self, call: Call, failed: Option<Pushback>) {
         let took = self.now - call.started;
         let slow = self.config.slow_ratio.is_some()
             && self.config.slow_duration != Duration::MAX
@@ -187,10 +189,10 @@ impl Model {
                 self.history.fail(call.started, self.now, self.in_flight);
             }
             if (failed.is_some() || slow) && self.probing.is_some_and(|it| it.since <= call.epoch) {
-                self.remember(call);
+                self.extend_expiry(call);
             }
             self.expire();
-            return self.settle_probe(call, failed.is_none() && !slow, retry_after, trips);
+            return self.record_probe(call, failed.is_none() && !slow, retry_after, trips);
         }
         if call.epoch != self.epoch {
             if failed.is_none() && self.outage().is_some() && call.started >= self.history.began() {
@@ -202,7 +204,7 @@ impl Model {
         self.in_flight -= 1;
         if (failed.is_some() || slow) && matches!(self.mode, Mode::Closed(_)) {
             self.forget_expired(call);
-            self.remember(call);
+            self.extend_expiry(call);
         }
         if failed.is_none() {
             self.history.succeed(took);
@@ -211,7 +213,7 @@ impl Model {
             self.history.fail(call.started, self.now, self.in_flight);
         }
         if self.config.failure_ratio.is_some() || self.config.slow_ratio.is_some() {
-            self.kept.push(Kept {
+            self.recorded.push(RecordedCall {
                 at: self.now,
                 failed: failed.is_some(),
                 slow,
@@ -244,16 +246,22 @@ impl Model {
         self.opened_by = stats;
     }
 
-    fn settle_probe(&mut self, call: Call, good: bool, retry_after: Option<Duration>, trips: bool) {
+    fn record_probe(
+        &mut self,
+        call: Call,
+        is_success: bool,
+        retry_after: Option<Duration>,
+        trips: bool,
+    ) {
         let current = match &mut self.mode {
             Mode::HalfOpen(half_open) => Some(half_open),
             _ => None,
         };
         let successes = current.as_ref().map_or(0, |it| it.successes);
         let Some(half_open) = current.filter(|_| call.epoch == self.epoch) else {
-            let has_lease = later(call.started, *self.config.probe_lease) > self.now;
+            let is_in_time = later(call.started, *self.config.probe_lease) > self.now;
             let probing = self.probing.as_mut().filter(|it| it.since <= call.epoch);
-            let Some(probing) = probing.filter(|_| good && has_lease) else {
+            let Some(probing) = probing.filter(|_| is_success && is_in_time) else {
                 self.stale += 1;
                 return;
             };
@@ -263,13 +271,13 @@ impl Model {
             }
             return;
         };
-        let Some(index) = half_open.live.iter().position(|it| it.id == call.id) else {
+        let Some(index) = half_open.running.iter().position(|it| it.id == call.id) else {
             self.stale += 1;
             return;
         };
-        half_open.live.remove(index);
-        half_open.successes += usize::from(good);
-        half_open.failures += usize::from(!good);
+        half_open.running.remove(index);
+        half_open.successes += usize::from(is_success);
+        half_open.failures += usize::from(!is_success);
         if half_open.successes == half_open.needed {
             self.recover(call);
         } else if trips || half_open.failures > half_open.allowed - half_open.needed {
@@ -283,7 +291,7 @@ impl Model {
         }
         self.in_flight -= usize::from(!call.probe && call.epoch == self.epoch);
         if let Mode::HalfOpen(half_open) = &mut self.mode {
-            half_open.live.retain(|it| it.id != call.id);
+            half_open.running.retain(|it| it.id != call.id);
         }
     }
 
@@ -295,7 +303,7 @@ impl Model {
             Cancelled::FailureAfter(bound) => bound != Duration::MAX && age >= bound.as_nanos(),
         };
         if fails {
-            self.settle(call, Some(Pushback::None));
+            self.record(call, Some(Pushback::None));
         } else {
             self.release(call);
         }
@@ -310,9 +318,9 @@ impl Model {
     }
 
     pub(super) fn reset(&mut self) {
-        self.failed_probations = 0;
+        self.failed_half_opens = 0;
         self.expiry = None;
-        self.history.run.clear();
+        self.history.streak.clear();
         self.enter(Mode::Closed(None));
     }
 
@@ -328,7 +336,7 @@ impl Model {
             used.then_some(config.window)
         };
         if shape(&config) != shape(&self.config) {
-            self.kept.clear();
+            self.recorded.clear();
         }
         if config.consecutive_failures.is_none() {
             self.consecutive_failures = 0;
@@ -339,7 +347,7 @@ impl Model {
     /// Returns the age of an outage that any sign of life ends.
     fn outage(&self) -> Option<Time> {
         let since = self.probing?.outage_since?;
-        self.closes_at_first_sign().then_some(self.now - since)
+        self.closes_early().then_some(self.now - since)
     }
 
     fn begin_probing(&mut self, is_outage: bool) {
@@ -356,7 +364,7 @@ impl Model {
     }
 
     fn close(&mut self, at: Time) {
-        self.failed_probations = 0;
+        self.failed_half_opens = 0;
         self.expiry = None;
         let floor = self.config.ramp_floor;
         let ramp = self.config.ramp.map(|length| Ramp {
@@ -369,7 +377,7 @@ impl Model {
     }
 
     fn reopen(&mut self, at: Time, retry_after: Option<Duration>) {
-        self.failed_probations += 1;
+        self.failed_half_opens += 1;
         let backoff = self.open_duration(retry_after);
         let trips = *self.config.pushback == OnPushback::Trip;
         let time = backoff.max(retry_after.filter(|_| trips).unwrap_or_default());
@@ -382,7 +390,7 @@ impl Model {
     /// Returns the open duration without jitter, which has tests of its own.
     fn open_duration(&self, retry_after: Option<Duration>) -> Duration {
         let mut time = *self.config.open_base;
-        for _ in 0..self.failed_probations {
+        for _ in 0..self.failed_half_opens {
             time = time.saturating_mul(2);
         }
         time = time.min(self.config.backoff_max());
@@ -408,7 +416,7 @@ impl Model {
         self.in_flight = 0;
         self.mode = mode;
         self.epoch += 1;
-        self.kept.clear();
+        self.recorded.clear();
         self.consecutive_failures = 0;
     }
 }

@@ -9,7 +9,7 @@ use super::model::{Time, later};
 pub(super) struct HalfOpen {
     pub(super) allowed: usize,
     pub(super) needed: usize,
-    pub(super) live: Vec<Probe>,
+    pub(super) running: Vec<Probe>,
     pub(super) hang_after: Duration,
     pub(super) successes: usize,
     pub(super) failures: usize,
@@ -30,26 +30,26 @@ impl HalfOpen {
     pub(super) fn admit(
         &mut self,
         id: u64,
-        shortest: Option<Time>,
-        lease: Duration,
+        min_idle: Option<Time>,
+        time_limit: Duration,
         now: Time,
     ) -> bool {
         let pause = now.saturating_sub(self.due);
-        if shortest.is_some_and(|shortest| pause > shortest.max(self.hang_after.as_nanos())) {
+        if min_idle.is_some_and(|min_idle| pause > min_idle.max(self.hang_after.as_nanos())) {
             self.unlimited_until = self.unlimited_until.max(now + pause);
         }
-        let places = self.allowed - self.successes - self.failures;
-        let newest = &self.live[self.live.len().saturating_sub(places)..];
+        let slots = self.allowed - self.successes - self.failures;
+        let newest = &self.running[self.running.len().saturating_sub(slots)..];
         let blocking = newest.iter().filter(|probe| probe.blocks_until > now);
-        if now >= self.unlimited_until && blocking.count() == places {
+        if now >= self.unlimited_until && blocking.count() == slots {
             return false;
         }
-        let oldest = self.live.first().map_or(0, |probe| now - probe.started);
-        let ends = later(now, lease);
+        let oldest = self.running.first().map_or(0, |probe| now - probe.started);
+        let ends = later(now, time_limit);
         self.due = later(now, self.hang_after)
             .max(now + oldest / 100)
             .min(ends);
-        self.live.push(Probe {
+        self.running.push(Probe {
             id,
             started: now,
             blocks_until: self.due,

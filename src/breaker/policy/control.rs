@@ -7,7 +7,7 @@ use crate::breaker::state::{Cause, Opened, Transition};
 use crate::failure_history::FailureExpiry;
 use crate::time::Instant;
 
-use super::outage::Evidence;
+use super::outage::OutageDetector;
 use super::{CircuitState, Policy};
 
 impl Policy {
@@ -27,8 +27,8 @@ impl Policy {
 
     /// Closes the circuit and resets the open duration to `open_base`.
     pub(in crate::breaker) fn reset(&mut self) -> Transition {
-        self.failed_probations = 0;
-        self.evidence = Evidence::default();
+        self.failed_half_opens = 0;
+        self.detector = OutageDetector::default();
         self.expiry = FailureExpiry::default();
         self.enter(CircuitState::Closed(None), None)
     }
@@ -44,7 +44,7 @@ impl Policy {
     pub(in crate::breaker) fn reconfigure(&mut self, config: BreakerConfig) -> Option<Transition> {
         let (was_enabled, is_enabled) = (self.config.enabled, config.enabled);
         if let CircuitState::HalfOpen(half_open) = &mut self.state {
-            half_open.lease = *config.probe_lease;
+            half_open.time_limit = *config.probe_lease;
         }
         self.config = config;
         match (was_enabled, is_enabled) {

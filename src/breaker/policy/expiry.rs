@@ -9,12 +9,12 @@ use crate::time::Instant;
 use super::{CircuitState, Policy};
 
 /// A probe of this age may hang. The bad results then wait for its end before they expire.
-const SUSPECT_PROBE: Duration = Duration::from_secs(10);
+const HUNG_PROBE_AGE: Duration = Duration::from_secs(10);
 
 impl Policy {
     /// Records the times of a call with a bad result. A circuit that stays open for long remembers
     /// it longer, so that calls which are rarer than a minute can open it.
-    pub(in crate::breaker) fn remember(&mut self, began: Instant, now: Instant) {
+    pub(in crate::breaker) fn extend_expiry(&mut self, began: Instant, now: Instant) {
         self.expiry.record(began, now);
         let open = self.config.open_max.filter(|max| *max != Duration::MAX);
         let open = open.unwrap_or(*self.config.open_base);
@@ -28,26 +28,26 @@ impl Policy {
         let has_expired = self.expired_at(began).is_some();
         if has_expired {
             self.expiry = FailureExpiry::default();
-            self.evidence.reset_streak();
+            self.detector.reset_streak();
         }
         has_expired
     }
 
     /// Returns the instant at which the reason for an open or half-open circuit has expired.
-    pub(super) fn lapsed_at(&self, now: Instant) -> Option<Instant> {
-        let may_lapse = match &self.state {
+    pub(super) fn open_state_expired_at(&self, now: Instant) -> Option<Instant> {
+        let may_close = match &self.state {
             CircuitState::Open(until) => until.is_some(),
-            CircuitState::HalfOpen(half_open) => half_open.age_of(0, now) < Some(SUSPECT_PROBE),
+            CircuitState::HalfOpen(half_open) => half_open.age_of(0, now) < Some(HUNG_PROBE_AGE),
             CircuitState::Closed(_) | CircuitState::ForcedOpen | CircuitState::Disabled => false,
         };
-        self.expired_at(now).filter(|_| may_lapse)
+        self.expired_at(now).filter(|_| may_close)
     }
 
     /// Closes a circuit whose bad results expired at this instant. A ramp has run since then.
-    pub(super) fn lapse(&mut self, at: Instant) -> Transition {
-        self.evidence.reset_streak();
+    pub(super) fn close_after_expiry(&mut self, at: Instant) -> Transition {
+        self.detector.reset_streak();
         Transition {
-            is_lapse: true,
+            is_after_expiry: true,
             ..self.close(at)
         }
     }

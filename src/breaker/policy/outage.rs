@@ -20,20 +20,20 @@ use crate::time::{self, Instant};
 use super::{CircuitState, Policy};
 
 /// The failures that outweigh one call that may still succeed. If it does, opening costs 2 %.
-const FAILURES_PER_PENDING: f64 = 50.0;
+const FAILURES_PER_PENDING_CALL: f64 = 50.0;
 /// Only one call in fifty takes this multiple of the mean, if durations are exponential.
-const OUTLIVES: u32 = 4;
+const TAIL_FACTOR: u32 = 4;
 /// An outage must have lasted this multiple of the time in which its end will be noticed.
-const PAYOFF: u32 = 10;
+const MIN_OUTAGE_FACTOR: u32 = 10;
 
 /// Calls that came one at a time are no burst after a shorter pause. It is the default window.
-const LONG_PAUSE: Duration = Duration::from_secs(10);
+const SEQUENTIAL_MIN_IDLE: Duration = Duration::from_secs(10);
 
 /// The probes that must outlive the failures to end an outage. One or two may be slow failures.
-const SURVIVORS: usize = 3;
+const SLOW_PROBES_TO_CLOSE: usize = 3;
 
 /// The breaker accepts to lose one part in this many of the time that a service has been down.
-const PARTS: u32 = 100;
+const ONE_PERCENT_DIVISOR: u32 = 100;
 
 /// A service may always ask for this open duration, the shortest that `Retry-After` can state.
 const PUSHBACK_MIN: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ impl Activity {
 
 /// A failed call.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::breaker) struct Failed {
+pub(in crate::breaker) struct FailedCall {
     /// In nanoseconds since the circuit's origin.
     pub(in crate::breaker) began: u64,
     pub(in crate::breaker) took: Duration,
@@ -72,63 +72,63 @@ pub(in crate::breaker) struct Failed {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::breaker) struct Evidence {
-    pub(in crate::breaker) results: FailureHistory,
-    run: Option<Run>,
+pub(in crate::breaker) struct OutageDetector {
+    pub(in crate::breaker) history: FailureHistory,
+    streak: Option<Streak>,
     in_flight: u64,
     latest_success: u64,
 }
 
 /// The failures since the last success.
 #[derive(Clone, Copy, Debug)]
-struct Run {
+struct Streak {
     /// The start of the first failed call, its end, and the end of the latest one.
     began: Instant,
-    first: Instant,
-    last: Instant,
+    first_ended: Instant,
+    last_ended: Instant,
     took: Duration,
-    latest: Failed,
+    latest: FailedCall,
     /// True if another call was in flight at a failure.
     is_concurrent: bool,
     /// The number of calls that began after the first failure.
     calls: u64,
 }
 
-impl Evidence {
+impl OutageDetector {
     pub(in crate::breaker) fn observe(&mut self, activity: Activity) {
         self.in_flight = u64::try_from(activity.in_flight).unwrap_or(0);
         self.latest_success = activity.latest_success;
         if let Some(mean) = activity.took.checked_div(activity.successes) {
             self.record_successes(activity.successes, Duration::from_nanos(mean));
-        } else if let Some(run) = &mut self.run {
-            run.calls = run.calls.saturating_add(activity.began);
+        } else if let Some(streak) = &mut self.streak {
+            streak.calls = streak.calls.saturating_add(activity.began);
         }
     }
 
     pub(in crate::breaker) fn record_successes(&mut self, count: u64, took: Duration) {
-        self.run = None;
-        self.results.record_successes(small(count), took);
+        self.streak = None;
+        self.history.record_successes(saturating_u32(count), took);
     }
 
-    pub(in crate::breaker) fn record_failure(&mut self, failed: Failed, now: Instant) {
-        self.results.record_failure();
-        let run = self.run.get_or_insert(Run {
+    pub(in crate::breaker) fn record_failure(&mut self, failed: FailedCall, now: Instant) {
+        self.history.record_failure();
+        let streak = self.streak.get_or_insert(Streak {
             began: now.checked_sub(failed.took).unwrap_or(now),
-            first: now,
-            last: now,
+            first_ended: now,
+            last_ended: now,
             took: Duration::ZERO,
             latest: failed,
             is_concurrent: false,
             calls: 0,
         });
-        (run.last, run.latest) = (now, failed);
-        run.is_concurrent |= self.in_flight > 0;
-        run.took = run.took.saturating_add(failed.took);
+        (streak.last_ended, streak.latest) = (now, failed);
+        streak.is_concurrent |= self.in_flight > 0;
+        streak.took = streak.took.saturating_add(failed.took);
     }
 
     pub(in crate::breaker) const fn reset_streak(&mut self) {
-        self.run = None;
-        self.results.reset_streak();
+        self.streak = None;
+        self.history.reset_streak();
     }
 
     /// Returns the number of ended calls, and of those in flight that the window does not stand
@@ -138,33 +138,35 @@ impl Evidence {
         clippy::cast_sign_loss,
         reason = "the cast saturates at zero"
     )]
-    pub(in crate::breaker) fn with_pending(
+    pub(in crate::breaker) fn calls_with_pending(
         &self,
         ended: Counts,
         window: Window,
-        lease: Duration,
+        time_limit: Duration,
     ) -> u64 {
-        let successes = real(ended.calls.saturating_sub(ended.failures));
+        let successes = to_f64(ended.calls.saturating_sub(ended.failures));
         // In steady traffic, each call in flight has a predecessor in the window (Little's law).
-        let accounted = match (window, self.results.usual_duration()) {
+        let accounted = match (window, self.history.usual_duration()) {
             (Window::Time { length, .. }, Some(took)) => successes * took.div_duration_f64(length),
             _ => successes * f64::MAX,
         };
-        let pending = (self.pending(lease) - accounted) as u64;
+        let pending = (self.pending_calls(time_limit) - accounted) as u64;
         ended.calls.saturating_add(pending)
     }
 
     /// Returns true if the service is down, and not merely unlucky or slow to succeed.
-    pub(in crate::breaker) fn is_outage(&self, lease: Duration) -> bool {
+    pub(in crate::breaker) fn is_outage(&self, time_limit: Duration) -> bool {
         // Calls are rejected for this long after the service has recovered.
-        let success = self.results.usual_duration().unwrap_or_default();
-        let delay = success.min(self.slow_failure());
+        let success = self.history.usual_duration().unwrap_or_default();
+        let delay = success.min(self.failure_tail_duration());
         // A call that began later and succeeded is newer evidence.
-        let is_latest = |run: &Run| run.latest.began >= self.latest_success;
-        self.run.filter(is_latest).is_some_and(|run| {
-            self.results.is_down()
-                && f64::from(self.results.streak()) >= FAILURES_PER_PENDING * self.pending(lease)
-                && run.last.saturating_duration_since(run.began) >= delay.saturating_mul(PAYOFF)
+        let is_latest = |streak: &Streak| streak.latest.began >= self.latest_success;
+        self.streak.filter(is_latest).is_some_and(|streak| {
+            self.history.is_down()
+                && f64::from(self.history.streak())
+                    >= FAILURES_PER_PENDING_CALL * self.pending_calls(time_limit)
+                && streak.last_ended.saturating_duration_since(streak.began)
+                    >= delay.saturating_mul(MIN_OUTAGE_FACTOR)
         })
     }
 
@@ -172,68 +174,70 @@ impl Evidence {
     /// the first of a burst, and the last failure is old evidence.
     ///
     /// A pause is longer than the open duration, and than `least`.
-    pub(super) fn make_up_for_pause(
+    pub(super) fn admit_all_after_idle(
         &self,
         half_open: &mut HalfOpen,
         lasted: Duration,
         now: Instant,
     ) {
-        let least = self.shortest_pause().max(small_part(lasted));
-        let pause = now.saturating_duration_since(half_open.due.unwrap_or(now));
-        if pause > half_open.hang_after.max(least) {
+        let min_idle = self.min_idle_time().max(one_percent(lasted));
+        let idle = now.saturating_duration_since(half_open.next_probe_at.unwrap_or(now));
+        if idle > half_open.hang_after.max(min_idle) {
             let later = |(old, new): (Instant, Instant)| old.max(new);
             half_open.unlimited_until = half_open
                 .unlimited_until
-                .zip(time::after(now, pause))
+                .zip(time::after(now, idle))
                 .map(later);
         }
     }
 
     /// Returns the shortest pause after which a burst may come.
-    fn shortest_pause(&self) -> Duration {
-        let is_concurrent = self.run.is_some_and(|run| run.is_concurrent);
+    fn min_idle_time(&self) -> Duration {
+        let is_concurrent = self.streak.is_some_and(|streak| streak.is_concurrent);
         if is_concurrent {
             Duration::ZERO
         } else {
-            LONG_PAUSE
+            SEQUENTIAL_MIN_IDLE
         }
     }
 
     /// Returns true if a call of this age has outlived the failures, and does not seem to hang.
-    fn survives(&self, age: Duration) -> bool {
-        let success = self.results.usual_duration().unwrap_or(Duration::MAX);
-        self.slow_failure() < age && age < success.saturating_mul(OUTLIVES)
+    fn suggests_recovery(&self, age: Duration) -> bool {
+        let success = self.history.usual_duration().unwrap_or(Duration::MAX);
+        self.failure_tail_duration() < age && age < success.saturating_mul(TAIL_FACTOR)
     }
 
     /// Returns true if a call of this age began no earlier than the run of failures.
-    fn began_in_run(&self, age: Duration, now: Instant) -> bool {
-        self.run
-            .is_some_and(|run| age <= now.saturating_duration_since(run.began))
+    fn began_in_streak(&self, age: Duration, now: Instant) -> bool {
+        self.streak
+            .is_some_and(|streak| age <= now.saturating_duration_since(streak.began))
     }
 
     /// Returns the age that few failures reach.
-    fn slow_failure(&self) -> Duration {
-        self.mean_failure().saturating_mul(OUTLIVES)
+    fn failure_tail_duration(&self) -> Duration {
+        self.mean_failure().saturating_mul(TAIL_FACTOR)
     }
 
     fn mean_failure(&self) -> Duration {
-        let mean = |run: Run| run.took.checked_div(self.results.streak());
-        self.run.and_then(mean).unwrap_or_default()
+        let mean = |streak: Streak| streak.took.checked_div(self.history.streak());
+        self.streak.and_then(mean).unwrap_or_default()
     }
 
     /// Estimates the calls in flight that are older than a failure, and so may still succeed.
-    fn pending(&self, lease: Duration) -> f64 {
+    fn pending_calls(&self, time_limit: Duration) -> f64 {
         // A call that reached its timeout was the oldest one.
-        let Some(run) = self.run.filter(|run| !run.latest.is_timeout) else {
+        let Some(streak) = self.streak.filter(|streak| !streak.latest.is_timeout) else {
             return 0.0;
         };
         // No success takes longer than the lease. Older calls are endless streams, or they hang.
-        let span = run.last.saturating_duration_since(run.first);
-        if span >= lease {
+        let span = streak
+            .last_ended
+            .saturating_duration_since(streak.first_ended);
+        if span >= time_limit {
             return 0.0;
         }
-        let young = self.mean_failure().div_duration_f64(span).min(1.0);
-        (real(self.in_flight) - young * real(run.calls)).max(0.0)
+        let young_share = self.mean_failure().div_duration_f64(span).min(1.0);
+        (to_f64(self.in_flight) - young_share * to_f64(streak.calls)).max(0.0)
     }
 }
 
@@ -242,30 +246,30 @@ impl Policy {
     pub(super) fn outage(&self, now: Instant) -> Option<Duration> {
         let since = self.probing?.outage_since?;
         let lasted = now.saturating_duration_since(since);
-        self.config.closes_at_first_sign().then_some(lasted)
+        self.config.closes_early().then_some(lasted)
     }
 
     /// Records the success of an ordinary call of an earlier epoch.
-    pub(in crate::breaker) fn succeed_late(
+    pub(in crate::breaker) fn record_late_success(
         &mut self,
         took: Duration,
         now: Instant,
     ) -> Option<Transition> {
         self.outage(now)
-            .filter(|_| self.evidence.began_in_run(took, now))?;
-        self.evidence.record_successes(1, took);
+            .filter(|_| self.detector.began_in_streak(took, now))?;
+        self.detector.record_successes(1, took);
         Some(self.close(now))
     }
 
-    pub(super) fn settle_late(
+    pub(super) fn record_late_probe(
         &mut self,
         epoch: Epoch,
-        is_good: bool,
+        is_success: bool,
         held: Duration,
         now: Instant,
     ) -> (ProbeResult, Option<Transition>) {
         let is_in_time = held < *self.config.probe_lease && self.is_probing_since(epoch);
-        let counts = is_good && is_in_time && !self.config.is_textbook();
+        let counts = is_success && is_in_time && !self.config.is_textbook();
         let current = self.half_open(self.epoch).map_or(0, |it| it.successes);
         let Some(probing) = self.probing.as_mut().filter(|_| counts) else {
             return (ProbeResult::Late, None);
@@ -279,18 +283,18 @@ impl Policy {
 
     /// Returns true if several probes have outlived the failures of an outage. Their successes may
     /// take minutes, in which all other calls would be rejected.
-    pub(super) fn do_probes_survive(&self, now: Instant) -> bool {
+    pub(super) fn probes_suggest_recovery(&self, now: Instant) -> bool {
         let CircuitState::HalfOpen(half_open) = &self.state else {
             return false;
         };
-        let age = half_open.age_of(SURVIVORS - 1, now);
-        self.outage(now).is_some() && age.is_some_and(|age| self.evidence.survives(age))
+        let age = half_open.age_of(SLOW_PROBES_TO_CLOSE - 1, now);
+        self.outage(now).is_some() && age.is_some_and(|age| self.detector.suggests_recovery(age))
     }
 }
 
 impl BreakerConfig {
     /// Returns true if no setting asks for more than one sign of life to end an outage.
-    pub(super) fn closes_at_first_sign(&self) -> bool {
+    pub(super) fn closes_early(&self) -> bool {
         self.chosen_rule() == Rule::Outage
             && *self.probe_successes == 1
             && self.slow_ratio.is_none()
@@ -300,17 +304,17 @@ impl BreakerConfig {
 /// Returns the longest open duration that a service can request in an outage of this age.
 pub(in crate::breaker) fn pushback_limit(lasted: Duration) -> Duration {
     // Many services ask for the same time in every response, whenever they will be back.
-    small_part(lasted).max(PUSHBACK_MIN)
+    one_percent(lasted).max(PUSHBACK_MIN)
 }
 
-pub(in crate::breaker) fn small_part(time: Duration) -> Duration {
-    time.checked_div(PARTS).unwrap_or_default()
+pub(in crate::breaker) fn one_percent(time: Duration) -> Duration {
+    time.checked_div(ONE_PERCENT_DIVISOR).unwrap_or_default()
 }
 
-fn small(count: u64) -> u32 {
+fn saturating_u32(count: u64) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-fn real(count: u64) -> f64 {
-    small(count).into()
+fn to_f64(count: u64) -> f64 {
+    saturating_u32(count).into()
 }

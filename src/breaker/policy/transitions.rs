@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::breaker::half_open::HalfOpen;
-use crate::breaker::open_duration::{BadResult, backoff_duration, open_duration, trip_duration};
+use crate::breaker::open_duration::{FailedOrSlow, backoff_duration, open_duration, trip_duration};
 use crate::breaker::opening::CallStats;
 use crate::breaker::ramp::Ramp;
 use crate::breaker::state::{Cause, Opened, State, Transition};
@@ -21,34 +21,50 @@ impl Policy {
         });
     }
 
-    pub(super) fn begin_probation(&mut self, due: Instant) -> Transition {
-        let hang_after = backoff_duration(&self.config, self.failed_probations);
+    pub(super) fn enter_half_open(&mut self, due: Instant) -> Transition {
+        let hang_after = backoff_duration(&self.config, self.failed_half_opens);
         let half_open = HalfOpen::new(&self.config, hang_after, due);
         self.enter(CircuitState::HalfOpen(Box::new(half_open)), None)
     }
 
     pub(super) fn close(&mut self, now: Instant) -> Transition {
-        self.failed_probations = 0;
+        self.failed_half_opens = 0;
         self.expiry = FailureExpiry::default();
         let floor = self.config.ramp_floor;
         let ramp = self.config.ramp.map(|length| Ramp::new(now, length, floor));
         self.enter(CircuitState::Closed(ramp), None)
     }
 
-    pub(super) fn reopen(&mut self, now: Instant, bad: Option<BadResult>, draw: u64) -> Transition {
-        self.failed_probations = self.failed_probations.saturating_add(1);
-        let bad = bad.unwrap_or_default();
-        let duration = self.open_duration(bad, now, draw);
-        match trip_duration(&self.config, bad) {
+    pub(super) fn reopen(
+        &mut self,
+        now: Instant,
+        failed_or_slow: Option<FailedOrSlow>,
+        random: u64,
+    ) -> Transition {
+        self.failed_half_opens = self.failed_half_opens.saturating_add(1);
+        let failed_or_slow = failed_or_slow.unwrap_or_default();
+        let duration = self.open_duration(failed_or_slow, now, random);
+        match trip_duration(&self.config, failed_or_slow) {
             // A short requested time must not shorten the doubled open duration.
             Some(retry_after) => self.open(now, duration.max(retry_after), Cause::Pushback),
             None => self.open(now, duration, Cause::Probation),
         }
     }
 
-    pub(super) fn open_duration(&self, bad: BadResult, now: Instant, draw: u64) -> Duration {
+    pub(super) fn open_duration(
+        &self,
+        failed_or_slow: FailedOrSlow,
+        now: Instant,
+        random: u64,
+    ) -> Duration {
         let outage = self.outage(now);
-        open_duration(&self.config, self.failed_probations, bad, outage, draw)
+        open_duration(
+            &self.config,
+            self.failed_half_opens,
+            failed_or_slow,
+            outage,
+            random,
+        )
     }
 
     pub(super) fn open(&mut self, now: Instant, duration: Duration, cause: Cause) -> Transition {
@@ -79,7 +95,7 @@ impl Policy {
             to: self.phase().mode.state(),
             epoch: self.epoch,
             opened,
-            is_lapse: false,
+            is_after_expiry: false,
         }
     }
 }

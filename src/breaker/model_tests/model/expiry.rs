@@ -9,7 +9,7 @@ use super::{Call, Mode, Model, NEVER, Time, later};
 const SECOND: Time = 1_000_000_000;
 
 impl Model {
-    pub(super) fn remember(&mut self, call: Call) {
+    pub(super) fn extend_expiry(&mut self, call: Call) {
         self.keep_until(call.started + 55 * SECOND);
         let open = match self.config.backoff_max() {
             Duration::MAX => *self.config.open_base,
@@ -24,18 +24,18 @@ impl Model {
     }
 
     /// Closes the circuit if its reason has expired.
-    pub(super) fn lapse(&mut self) {
-        let may_lapse = match &self.mode {
+    pub(super) fn close_after_expiry(&mut self) {
+        let may_close = match &self.mode {
             Mode::Open(until) => *until != NEVER,
             Mode::HalfOpen(half_open) => {
-                let mut probes = half_open.live.iter();
+                let mut probes = half_open.running.iter();
                 probes.all(|probe| self.now - probe.started < 10 * SECOND)
             }
             Mode::Closed(_) | Mode::Forced | Mode::Disabled => false,
         };
-        let may_lapse = may_lapse && self.config.forgets_failures();
-        if let Some(at) = self.expiry.filter(|at| may_lapse && *at <= self.now) {
-            self.history.run.clear();
+        let may_close = may_close && self.config.forgets_failures();
+        if let Some(at) = self.expiry.filter(|at| may_close && *at <= self.now) {
+            self.history.streak.clear();
             self.close(at);
         }
     }
@@ -50,12 +50,12 @@ impl Model {
         {
             return;
         }
-        self.history.run.clear();
+        self.history.streak.clear();
         self.consecutive_failures = 0;
         if let Window::Count { calls } = self.config.window {
-            let mut staying = self.kept.iter().rev().take(calls as usize - 1);
-            if staying.any(|kept| kept.failed || kept.slow) {
-                self.kept.clear();
+            let mut staying = self.recorded.iter().rev().take(calls as usize - 1);
+            if staying.any(|recorded| recorded.failed || recorded.slow) {
+                self.recorded.clear();
             }
         }
     }

@@ -3,7 +3,7 @@
 use crate::Ratio;
 use crate::breaker::{Rule, State, Window};
 
-use super::{Kept, Model};
+use super::{Model, RecordedCall};
 
 impl Model {
     /// Returns the number of calls, failures and slow calls in the window.
@@ -11,20 +11,24 @@ impl Model {
         let recent: Vec<_> = match self.config.window {
             Window::Count { calls } => {
                 let calls = calls as usize;
-                self.kept.iter().rev().take(calls).collect()
+                self.recorded.iter().rev().take(calls).collect()
             }
             Window::Time { length, buckets } => {
                 let nanos = length.as_nanos().min(u128::from(u64::MAX));
                 let width = nanos.div_ceil(u128::from(buckets));
-                let fresh = |kept: &&Kept| kept.at / width + u128::from(buckets) > self.now / width;
-                self.kept.iter().filter(fresh).collect()
+                let fresh = |recorded: &&RecordedCall| {
+                    recorded.at / width + u128::from(buckets) > self.now / width
+                };
+                self.recorded.iter().filter(fresh).collect()
             }
         };
-        let count = |of: fn(&Kept) -> bool| recent.iter().filter(|kept| of(kept)).count() as u64;
+        let count = |of: fn(&RecordedCall) -> bool| {
+            recent.iter().filter(|recorded| of(recorded)).count() as u64
+        };
         (
             count(|_| true),
-            count(|kept| kept.failed),
-            count(|kept| kept.slow),
+            count(|recorded| recorded.failed),
+            count(|recorded| recorded.slow),
         )
     }
 
@@ -51,7 +55,7 @@ impl Model {
                 .unwrap_or(self.circuit_state == State::Open)
         };
         if over(failures, *config.failure_ratio) && (!self.needs_outage() || is_outage()) {
-            return Some(self.closes_at_first_sign());
+            return Some(self.closes_early());
         }
         over(slow, config.slow_ratio).then_some(false)
     }
@@ -63,7 +67,7 @@ impl Model {
             .map_or(by_ratio, |rule| rule == Rule::Outage)
     }
 
-    pub(super) fn closes_at_first_sign(&self) -> bool {
+    pub(super) fn closes_early(&self) -> bool {
         self.needs_outage() && *self.config.probe_successes == 1 && self.config.slow_ratio.is_none()
     }
 }

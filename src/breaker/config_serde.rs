@@ -61,7 +61,7 @@ impl Serialize for BreakerConfig {
 impl<'de> Deserialize<'de> for BreakerConfig {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let mut config = Fields::deserialize(from)?;
-        config.follow_rule();
+        config.derive_rule_defaults();
         Ok(config)
     }
 }

@@ -23,7 +23,7 @@ impl Policy {
     }
 
     /// Returns the state as callers see it.
-    pub(in crate::breaker) fn shown_state(&self) -> State {
+    pub(in crate::breaker) fn visible_state(&self) -> State {
         match self.phase().mode.state() {
             State::Open | State::HalfOpen if self.is_dry_run() => State::Closed,
             state => state,
@@ -33,8 +33,8 @@ impl Policy {
     /// Begins a new epoch if a trial has begun or ended while the circuit rejects calls. Watches
     /// and the log follow only new epochs. The open duration stays, and probes in flight
     /// still count.
-    pub(in crate::breaker) fn switch_trial(&mut self, now: Instant) -> Option<Transition> {
-        if self.shown == self.shown_state() {
+    pub(in crate::breaker) fn switch_dry_run(&mut self, now: Instant) -> Option<Transition> {
+        if self.last_visible == self.visible_state() {
             return None;
         }
         let until = match self.state {
@@ -56,7 +56,7 @@ impl Policy {
     }
 
     /// Converts the latest transitions to those that callers see.
-    pub(in crate::breaker) fn show(
+    pub(in crate::breaker) fn visible_transitions(
         &mut self,
         transitions: [Option<Transition>; 2],
     ) -> [Option<Transition>; 2] {
@@ -64,21 +64,21 @@ impl Policy {
         let (Some(first), Some(last)) = (first.or(second), second.or(first)) else {
             return transitions;
         };
-        let to = self.shown_state();
-        let from = mem::replace(&mut self.shown, to);
+        let to = self.visible_state();
+        let from = mem::replace(&mut self.last_visible, to);
         if self.is_dry_run() && from == to {
             return [None, None];
         }
         if !self.is_dry_run() && from == first.from {
             return transitions;
         }
-        let shown = Transition {
+        let visible = Transition {
             from,
             to,
             epoch: last.epoch,
             opened: last.opened.filter(|_| !to.admits()),
-            is_lapse: false,
+            is_after_expiry: false,
         };
-        [None, Some(shown)]
+        [None, Some(visible)]
     }
 }
