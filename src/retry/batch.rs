@@ -121,7 +121,7 @@ impl<'a, S> BatchMode<'a, S> {
 
     /// Returns true if a retry needs no permission. The default budget does not apply in batch
     /// mode, but a budget that the user has set does.
-    pub(super) fn is_exempt_from_budget(self) -> bool {
+    pub(super) fn is_exempt_from_budget(&self) -> bool {
         self.batch_call.is_some() && !self.layer.is_budget_set()
     }
 

@@ -53,8 +53,8 @@ struct Forwarded<F, S, K> {
     #[pin]
     inner: F,
     classify: K,
-    tally: CallGuard<Shared<S>, ServiceRef<Shared<S>>>,
-    cutoff: DeadlineTimer,
+    call_guard: CallGuard<Shared<S>, ServiceRef<Shared<S>>>,
+    deadline_timer: DeadlineTimer,
 }
 
 /// A call that this layer may retry. `stage` comes first, so that the attempt is dropped before the
@@ -86,15 +86,15 @@ impl<S: Service<Req>, Req, K, R, X> ResponseFuture<S, Req, K, R, X> {
     pub(super) const fn forwarded(
         inner: S::Future,
         classify: K,
-        tally: CallGuard<Shared<S>, ServiceRef<Shared<S>>>,
-        cutoff: DeadlineTimer,
+        call_guard: CallGuard<Shared<S>, ServiceRef<Shared<S>>>,
+        deadline_timer: DeadlineTimer,
     ) -> Self {
         Self {
             state: State::Forwarded(Forwarded {
                 inner,
                 classify,
-                tally,
-                cutoff,
+                call_guard,
+                deadline_timer,
             }),
         }
     }
@@ -129,10 +129,10 @@ where
                 let this = forwarded.project();
                 let result = match this.inner.poll(cx) {
                     Poll::Ready(result) => result,
-                    Poll::Pending => Err(ready!(this.cutoff.poll(cx))),
+                    Poll::Pending => Err(ready!(this.deadline_timer.poll(cx))),
                 };
                 let outcome = this.classify.classify(result.as_ref());
-                this.tally.end(End::classified(&result, outcome));
+                this.call_guard.end(End::classified(&result, outcome));
                 Poll::Ready(result)
             }
             StateProjection::Rejected(rejection) => {

@@ -363,9 +363,9 @@ impl LayerControl for RetryHandle {
         let (retries, denied) = (snapshot.further_attempts(), snapshot.stops(Stop::Budget));
         let mut stops = BTreeMap::from(Stop::ALL.map(|stop| (stop.label(), snapshot.stops(stop))));
         stops.retain(|_, calls| *calls > 0);
-        let figures = LayerStats::new("retries", retries)
+        let stats = LayerStats::new("retries", retries)
             .note(denied > 0, format!(" ({denied} denied by the budget)"));
-        Some(figures.value("retries", retries).value("stops", stops))
+        Some(stats.value("retries", retries).value("stops", stops))
     }
 
     fn prefetch(&self) {

@@ -37,7 +37,7 @@ pub(super) struct Retrier<S, Req, K, R, X> {
     pub(super) tried: TriedEndpoints,
     /// The failure of the latest attempt that was retried. It becomes the source of a rejection.
     pub(super) last_failure: Option<Arc<dyn StdError + Send + Sync>>,
-    pub(super) cutoff: DeadlineTimer,
+    pub(super) deadline_timer: DeadlineTimer,
     /// Kept outside the guard, so that `call` builds it directly in the future, without a copy.
     pub(super) state: RetryState,
     pub(super) guard: RetryGuard<S>,
@@ -88,7 +88,7 @@ where
         let _tried = self.tried.enter();
         match attempt.poll(cx) {
             Poll::Ready(result) => Poll::Ready(result),
-            Poll::Pending => self.cutoff.poll(cx).map(Err),
+            Poll::Pending => self.deadline_timer.poll(cx).map(Err),
         }
     }
 
