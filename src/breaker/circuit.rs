@@ -5,7 +5,7 @@
 //! - calls that fail, are slow or are cancelled,
 //! - probes, and calls during a ramp,
 //! - the handle, and
-//! - once per period, a check for calls in flight that are already slow.
+//! - once per `slow_duration`, a check for calls in flight that are already slow.
 //!
 //! The lock order is: policy, shards, count window. The shards get a new phase while the policy is
 //! locked. Transitions are reported after that.
@@ -39,19 +39,20 @@ pub(super) struct Circuit {
     shards: Shards,
     policy: Lock<Policy>,
     rng: Lock<Rng>,
+    /// The number of results that came too late to count.
     stale: AtomicU64,
     pub(super) reports: Reports,
     log: CircuitLog,
     pub(super) stack_deadline: StackDeadline,
-    /// Follows [`Policy::is_dry_run`].
+    /// A copy of [`Policy::is_dry_run`] that calls can read without the lock.
     pub(super) dry_run: DryRun,
 }
 
-/// The failure of a call.
+/// The failure of a call, with details for the policy and the log.
 #[derive(Clone, Copy)]
 pub(super) struct Fault<'a> {
     pub(super) failure: Failure,
-    /// True if the call had all the time that it is allowed.
+    /// True if the call timed out, or used up its stack's deadline.
     pub(super) is_timeout: bool,
     /// The reason, for the log.
     pub(super) cause: Option<&'a dyn fmt::Display>,
@@ -113,7 +114,7 @@ impl Circuit {
         admission
     }
 
-    /// Returns the permit of a call that passes only because of a trial.
+    /// Returns the permit of a call that passes only because of a dry run.
     pub(super) fn dry_run_permit(&self, now: Instant) -> Permit {
         Permit::new(Epoch::FIRST, Role::DryRun, self.shards.nanos(now))
     }
@@ -135,7 +136,8 @@ impl Circuit {
         }
     }
 
-    /// Counts a call that was `rejected`. Checks the circuit again if it has changed since.
+    /// Counts a call that `poll_ready` has `rejected`. Checks the circuit again if the epoch has
+    /// changed since.
     pub(super) fn recheck(
         &self,
         rejected: Rejected,
@@ -233,7 +235,8 @@ impl Circuit {
         self.record_with_details(permit, Some(fault), now);
     }
 
-    /// Returns how a call counts that got the failure of an earlier call.
+    /// Classifies a call whose response was the stored failure of an old idempotency key. It is
+    /// ignored unless it is a probe.
     #[cold]
     pub(super) fn old_key_outcome(&self, permit: &Permit, now: Instant) -> Outcome {
         let Role::Probe(probe) = permit.role else {
@@ -260,8 +263,8 @@ impl Circuit {
         }
     }
 
-    /// Fixes the age of a call at its response, which does not settle the call yet. The call
-    /// can no longer become slow.
+    /// Records that a call has its response, but that its result comes later. Its age stops
+    /// growing, so it can no longer become slow.
     pub(super) fn defer_recording(&self, permit: &mut Permit, now: Instant) {
         permit.respond(self.shards.nanos(now));
         if let Role::Call(Some(period)) = permit.role {
@@ -311,7 +314,8 @@ impl Circuit {
     /// Records the result of an ordinary call of an earlier epoch.
     #[cold]
     fn record_late_call(&self, permit: &Permit, is_success: bool, now: Instant) {
-        // A stream may have begun long before its end.
+        // The success of a stream does not count, because its response may be much older than its
+        // end.
         if is_success && permit.took.is_none() {
             let mut policy = self.policy.lock();
             if let Some(closed) = policy.record_late_success(self.age(permit, now), now) {
@@ -324,7 +328,7 @@ impl Circuit {
         self.count_stale();
     }
 
-    /// Opens the circuit if the bad result of a call exceeds a limit.
+    /// Opens the circuit if a threshold is reached after a failed or slow call.
     #[cold]
     fn evaluate(&self, permit: &Permit, sample: Sample, fault: Option<Fault<'_>>, now: Instant) {
         let random = self.random_bits();
@@ -343,7 +347,7 @@ impl Circuit {
         self.publish_after(policy, [None, opened], fault.and_then(|it| it.cause));
     }
 
-    /// Adds a call that has failed or was slow to the evidence.
+    /// Postpones the expiry after a failed or slow call, and adds a failure to the streak.
     fn record_failed_or_slow(
         &self,
         policy: &mut Policy,
@@ -407,8 +411,8 @@ impl Circuit {
         self.publish_after(policy, transitions, None);
     }
 
-    /// The same after a `failure`. Events are logged last, because a subscriber is user code and
-    /// must not delay wake-ups.
+    /// Like [`Self::publish`], and adds the `failure` to the log. Events are logged last, because a
+    /// subscriber is user code and must not delay wake-ups.
     fn publish_after(
         &self,
         mut policy: MutexGuard<'_, Policy>,
@@ -448,7 +452,7 @@ impl Circuit {
     }
 }
 
-/// For the layer and its handle.
+/// The methods that the layer and its handle use.
 impl Circuit {
     /// Returns the state as callers see it.
     pub(super) fn state(&self) -> State {
@@ -471,7 +475,7 @@ impl Circuit {
         *self.rng.lock() = rng;
     }
 
-    /// Changes the state.
+    /// Applies a manual change of the state, and publishes it.
     pub(super) fn control(&self, change: impl FnOnce(&mut Policy) -> Transition) {
         let mut policy = self.policy.lock();
         let transition = change(&mut policy);

@@ -39,8 +39,8 @@ pub struct BreakerConfig {
     pub(super) forget_failures: Option<bool>,
 }
 
-/// The evidence that opens a circuit once its [`failure_ratio`](BreakerConfig::failure_ratio) is
-/// reached.
+/// Decides whether a circuit opens once its [`failure_ratio`](BreakerConfig::failure_ratio) is
+/// reached, and how it closes again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -49,11 +49,13 @@ pub enum Rule {
     /// The ratio is enough, and only probes close the circuit. It also stops the calls to a service
     /// that partly works. Slow calls in flight count as successes.
     Ratio,
-    /// The service must also be [down](super#outages), and any sign of life closes the circuit,
-    /// unless `probe_successes` or a `slow_ratio` is set.
+    /// The service must also be [down](super#outages). The circuit closes as early as possible,
+    /// such as after any successful call, unless `probe_successes` is above 1 or a `slow_ratio` is
+    /// set.
     Outage,
     /// The [textbook breaker](super#the-textbook-breaker): only calls that have ended count, and
-    /// one round of `probes` decides. It also turns off the defaults that a textbook lacks.
+    /// one round of `probes` decides. It also turns off the defaults that the classic design lacks,
+    /// such as jitter.
     Textbook,
 }
 
@@ -92,7 +94,7 @@ pub enum OnPushback {
     Ignore,
 }
 
-/// Consecutive failures are counted up to here.
+/// The count of consecutive failures stops at this value.
 pub(super) const CONSECUTIVE_MAX: u32 = 16_777_215;
 
 /// The longest open duration that a service can request, if `open_max` is unset. Services often
@@ -163,8 +165,8 @@ impl BreakerConfig {
         /// 20. Range: at least 1.
         pub const fn min_calls(calls: u32) = Defaulted::set;
 
-        /// The evidence that opens the circuit. Default: [`Rule::Outage`] from a `failure_ratio` of
-        /// 90 % up, and [`Rule::Ratio`] below.
+        /// The rule by which the circuit opens and closes. Default: [`Rule::Outage`] from a
+        /// `failure_ratio` of 90 % up, and [`Rule::Ratio`] below.
         pub const fn rule(rule: Rule) = Some => derive_rule_defaults;
 
         /// Whether failures [expire](super#old-failures) after about a minute without another one.
@@ -184,7 +186,7 @@ impl BreakerConfig {
     /// turns it off.
     ///
     /// From 90 % up, the circuit opens only for an outage, unless you set a [`rule`](Self::rule). A
-    /// service that answers some calls helps its callers more than an open circuit does. For a
+    /// service that completes some calls helps its callers more than an open circuit does. For a
     /// ratio without any other condition, use [`textbook`](Self::textbook).
     pub fn failure_ratio(mut self, ratio: impl Into<Option<Ratio>>) -> Self {
         self.failure_ratio = Defaulted::set(ratio.into());
@@ -244,9 +246,9 @@ impl BreakerConfig {
         pub const fn pushback(pushback: OnPushback) = Defaulted::set;
 
         /// The number of probes that a half-open circuit admits, counting those in flight and those
-        /// settled. Default: 1. Range: 1 to 64.
+        /// that have finished. Default: 1. Range: 1 to 64.
         ///
-        /// More can be in flight: a probe that has run for one open duration makes room for the
+        /// More can be in flight: a probe that has run for one open duration frees its slot for the
         /// next, and in an [outage](super#outages) all calls after a pause are probes.
         /// [`Rule::Textbook`] has neither exception.
         pub const fn probes(probes: u8) = Defaulted::set => derive_rule_defaults;
@@ -257,7 +259,8 @@ impl BreakerConfig {
         /// The circuit opens again as soon as this number cannot be reached any more.
         pub const fn probe_successes(successes: u8) = Defaulted::set;
 
-        /// How long a probe may take before it counts as failed. Default: 30 s. Range: above zero.
+        /// The time limit of a probe. A probe that takes longer counts as failed. Default: 30 s.
+        /// Range: above zero.
         ///
         /// It must be longer than the slowest call that you consider successful, or the circuit
         /// never closes. With [`Duration::MAX`] there is no limit, and hung probes keep their
@@ -288,7 +291,8 @@ impl BreakerConfig {
         ///
         /// - It applies only with [`Cancelled::Ignore`].
         /// - No call is overdue before 100 ms. Until a first call has succeeded, that is the limit.
-        /// - A call that is dropped after 8 s or more is taken for a long poll, and is not overdue.
+        /// - A call that is dropped after 8 s or more is assumed to be a long poll, and is not
+        ///   overdue.
         /// - Calls that are cancelled together count once, until the third consecutive failure.
         /// - With 0, the ratios also count calls only when they end, not while in flight.
         pub const fn overdue_factor(factor: u32) = Defaulted::set;

@@ -10,7 +10,8 @@ use crate::value::Ratio;
 
 use super::{BreakerConfig, Cancelled, OnPushback, Rule, Window};
 
-/// A derive on the config itself could not compute the defaults that follow other settings.
+/// A copy of the config's fields for serde. A derive on the config itself could not compute the
+/// defaults that depend on other settings.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "BreakerConfig", rename = "BreakerConfig")]
 #[serde(default = "BreakerConfig::default", deny_unknown_fields)]

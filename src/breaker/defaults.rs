@@ -1,4 +1,4 @@
-//! Defaults of a breaker that follow its other settings.
+//! Defaults of a breaker that are derived from its other settings.
 
 use crate::value::Ratio;
 
@@ -10,7 +10,7 @@ use super::window::Window;
 const TEXTBOOK_RATIO: Ratio = Ratio::hundredths(50);
 
 impl BreakerConfig {
-    /// Gives the settings that are not set the defaults of the rule.
+    /// Applies the defaults of the chosen rule to the settings that the user has not set.
     pub(super) const fn derive_rule_defaults(&mut self) {
         let is_textbook = self.is_textbook();
         let ratio = match self.consecutive_failures {
@@ -43,18 +43,19 @@ impl BreakerConfig {
             .unwrap_or_else(|| self.opens_and_closes_by_default())
     }
 
-    /// Compares values, because a file that spells out the defaults must behave as the defaults.
+    /// Returns true if no setting changes how the circuit opens or closes. It compares values,
+    /// because a file that repeats the defaults must behave as the defaults do.
     fn opens_and_closes_by_default(&self) -> bool {
         let default = Self {
             rule: self.rule.filter(|rule| *rule == Rule::Outage),
-            // These settings define a failure. A stack also computes the lease from its timeout.
+            // These settings define a failure. A stack also derives `probe_lease` from its timeout.
             cancelled: self.cancelled,
             overdue_factor: self.overdue_factor,
             probe_lease: self.probe_lease,
             // These have no effect without `slow_ratio` and `ramp`.
             slow_duration: self.slow_duration,
             ramp_floor: self.ramp_floor,
-            // These leave the rule as it is.
+            // These do not count as customising the breaker.
             jitter: self.jitter,
             enabled: self.enabled,
             trial: self.trial,
@@ -63,7 +64,7 @@ impl BreakerConfig {
         *self == default
     }
 
-    /// Adjusts the settings that are not set and that would contradict one that is, in a stack.
+    /// Changes defaults that would conflict with a value the user has set. Only stacks call this.
     pub(crate) fn derive_defaults(&mut self) {
         let window = match self.window {
             Window::Count { calls } => calls.max(1),

@@ -1,14 +1,14 @@
 //! The probes of a half-open circuit.
 //!
 //! # Invariants
-//! - P1: the probes in flight and the settled probes together never exceed `probes`, except after a
-//!   pause. A probe that has run for as long as the circuit was open no longer counts, so hung
-//!   probes do not block others. The textbook breaker has neither exception. A probe that was
-//!   ignored is outside this limit.
-//! - P2: a probe is settled once, by its result or by the end of its lease. A result after that is
-//!   late.
+//! - P1: the probes in flight and the finished probes together never exceed `probes`, except after
+//!   an idle time in an outage. A probe that has run for one open duration no longer counts, so
+//!   hung probes do not block others. The textbook breaker has neither exception. A probe whose
+//!   result was ignored does not count toward this limit.
+//! - P2: a probe is counted once, when its result arrives or when it reaches its time limit,
+//!   `probe_lease`. A result after that is late.
 //! - P3: no two probes have the same id, so a late result is never attributed to another probe.
-//! - P4: the half-open state ends with the success or failure that decides it, not later.
+//! - P4: the half-open period ends with the success or failure that decides it, not later.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -30,14 +30,16 @@ pub(super) struct HalfOpen {
     allowed: u8,
     needed: u8,
     is_textbook: bool,
-    /// The age at which a running probe stops blocking others, and the age at which it fails.
+    /// The age at which a running probe stops blocking others. It is the open duration without
+    /// jitter.
     pub(super) hang_after: Duration,
+    /// The age at which a running probe counts as failed: `probe_lease`.
     pub(super) time_limit: Duration,
     pub(super) successes: u8,
     pub(super) failures: ProbeFailures,
-    /// The time from which the next probe is welcome. `None` means never, here and below.
+    /// The time at which the next probe is due. `None` means never.
     pub(super) next_probe_at: Option<Instant>,
-    /// Every call is a probe until then.
+    /// Every call is admitted as a probe until this time. `None` means without an end.
     pub(super) unlimited_until: Option<Instant>,
 }
 
@@ -59,12 +61,12 @@ pub(super) enum ProbeResult {
     Undecided,
     Passed,
     Failed,
-    /// The lease had ended before the result arrived.
+    /// The result arrived too late to count, such as after the probe's time limit.
     Late,
 }
 
 impl HalfOpen {
-    /// Begins the state of a circuit that was open for `hang_after`, until `due`.
+    /// Begins a half-open period. The open duration was `hang_after`, and ended at `next_probe_at`.
     pub(super) fn new(
         config: &BreakerConfig,
         hang_after: Duration,
@@ -85,10 +87,11 @@ impl HalfOpen {
         }
     }
 
-    /// Admits a call as a probe, or returns the time at which one is admitted, if known.
+    /// Admits a call as a probe. The error is the time at which a slot becomes free, if known.
     pub(super) fn admit(&mut self, now: Instant) -> Result<ProbeId, Option<Instant>> {
         self.would_admit(now)?;
-        // In a long hang the probes become rarer, so that a few hundred are in flight at most.
+        // The longer the oldest probe hangs, the rarer new probes become. So at most a few hundred
+        // are in flight.
         let oldest = self.age_of(0, now).unwrap_or_default();
         let blocks = if self.is_textbook {
             self.time_limit
@@ -108,7 +111,8 @@ impl HalfOpen {
         Ok(id)
     }
 
-    /// Returns whether a call would be admitted as a probe, and remembers a rejection.
+    /// Returns whether a call would be admitted as a probe, and records a rejection for the rule on
+    /// old idempotency keys.
     pub(super) fn would_admit(&mut self, now: Instant) -> Result<(), Option<Instant>> {
         let is_ahead = |until: &Option<Instant>| until.is_none_or(|until| now < until);
         let finished = self.successes.saturating_add(self.failures.count());
@@ -140,8 +144,9 @@ impl HalfOpen {
         index.ok().map(|index| self.running.remove(index)).is_some()
     }
 
-    /// Counts probes as failed if their lease has ended. If this fails the half-open state, returns
-    /// the end of the last of these leases. The textbook breaker stops at the lease that decides.
+    /// Counts probes as failed if they have reached their time limit. If the half-open period
+    /// therefore fails, returns the time at which the last of them reached its limit. The textbook
+    /// breaker stops counting at the probe that fails the period.
     #[must_use]
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
         let time_limit = self.time_limit;
@@ -163,7 +168,7 @@ impl HalfOpen {
         self.running.len()
     }
 
-    /// Returns the age of the probe in flight that has `older` ones before it.
+    /// Returns the age of a probe in flight, by its position. The oldest probe is at position 0.
     pub(super) fn age_of(&self, older: usize, now: Instant) -> Option<Duration> {
         let probe = self.running.get(older)?;
         Some(now.saturating_duration_since(probe.started))
@@ -356,7 +361,8 @@ mod tests {
                     return Ok(());
                 }
             }
-            // The remaining probes hang. The end of their leases must decide, or leave a free slot.
+            // The remaining probes hang. At their time limit, the half-open period must fail or
+            // have a free slot.
             let over = half_open.expire(now + TIME_LIMIT).is_some();
             prop_assert!(over || half_open.would_admit(now + TIME_LIMIT).is_ok());
         }

@@ -8,7 +8,8 @@ use crate::time::{Instant, nanos};
 
 use super::config::{BreakerConfig, Cancelled};
 
-/// The number of a period. It wraps after 2^32 periods.
+/// The number of a period, which lasts at least `slow_duration`. A call in flight is slow from the
+/// second period after the one in which it began. The number wraps after 2^32 periods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Period(u32);
 
@@ -68,28 +69,31 @@ impl InFlight {
     }
 }
 
-/// A call that is dropped at this age or later is taken for a long poll. A caller that expects a
-/// quick response leaves sooner.
+/// A call that is dropped at this age or later is assumed to be a long poll. A caller that expects
+/// a quick response leaves sooner.
 const LONG_POLL: Duration = Duration::from_secs(8);
-/// One part in this many of a stack's deadline may pass before the attempt starts.
+/// An attempt that has used its stack's deadline except for a tenth counts as timed out. That tenth
+/// may have passed before the attempt started.
 const DEADLINE_SLACK_DIVISOR: u32 = 10;
 
 /// Calls that end within this time were probably cancelled by one caller. Dropping a call takes
 /// microseconds, and the timers of one deadline may fire in two ticks of 1 ms.
 const GROUP_INTERVAL: Duration = Duration::from_millis(2);
 
-/// After this many failures without a success, one impatient user no longer explains them.
+/// From a failure streak of this length, every cancelled call counts. One impatient user no longer
+/// explains the streak.
 const STREAK_TO_COUNT_ALL: u32 = 3;
 
-/// Counts calls that are cancelled together once, such as those of a page that its user leaves.
+/// Counts calls that are cancelled together as one failure, such as the calls of a web page that
+/// its user leaves.
 #[derive(Debug, Default)]
 pub(super) struct CancelGroups {
     last_counted: Option<Instant>,
 }
 
 impl CancelGroups {
-    /// Returns true if a call that was cancelled at this age, and is a failure, is new evidence.
-    /// `run` is the number of failures since the last success.
+    /// Returns true if a cancelled call counts as a separate failure, and not as part of a group.
+    /// `streak` is the number of failures since the last success.
     pub(super) fn counts(
         &mut self,
         config: &BreakerConfig,
@@ -97,7 +101,8 @@ impl CancelGroups {
         age: Duration,
         now: Instant,
     ) -> bool {
-        // A setting counts every call, and no page waits as long as a long poll.
+        // Calls are not grouped if the user has set `cancelled`. Nor are they if they are as old as
+        // a long poll, because no web page waits that long.
         if config.cancelled != Cancelled::Ignore || age >= LONG_POLL {
             return true;
         }
@@ -117,12 +122,12 @@ pub(super) enum Cancellation {
     Dropped,
     /// The caller's deadline passed before the response.
     Deadline,
-    /// The call had its response, but was not settled.
+    /// The call had its response, but its result was not recorded.
     Responded,
 }
 
 impl Cancellation {
-    /// Returns true if a call that ended at this age had all the time that its stack allows.
+    /// Returns true if a call that ended at this age has used up its stack's `total` deadline.
     pub(super) fn is_timeout(self, age: Duration, total: Duration) -> bool {
         let missing = total
             .checked_div(DEADLINE_SLACK_DIVISOR)

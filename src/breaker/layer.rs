@@ -82,7 +82,7 @@ impl<K, X, H> BreakerLayer<K, X, H> {
         }
     }
 
-    /// Sets when the outcome of a call is settled. Default: with its response.
+    /// Sets when the result of a call is recorded, or *settled*. Default: with its response.
     ///
     /// If the outcome is settled later, `settle` determines it, not [`classify`](Self::classify).
     #[must_use]
@@ -153,8 +153,8 @@ handle! {
     ///
     /// - The window is cleared only if its own settings changed.
     /// - The count of consecutive failures restarts if the setting is turned on or off.
-    /// - An open duration, half-open state or ramp that has begun keeps the old settings. Probes
-    ///   get the new lease.
+    /// - An open duration, half-open period or ramp that has begun keeps the old settings. Probes
+    ///   get the new time limit, `probe_lease`.
     pub fn reconfigure(BreakerConfig);
 }
 
@@ -166,19 +166,20 @@ impl BreakerHandle {
     /// Returns the current state.
     pub fn state(&self) -> State {
         match self.shared.state() {
-            // The leases of the probes may have ended since the last call.
+            // Probes may have reached their time limit since the last call.
             State::HalfOpen => self.snapshot().state(),
             state => state,
         }
     }
 
-    /// Returns the current state with its statistics. Probes that have exceeded their lease are
-    /// counted as failed first.
+    /// Returns the current state with its statistics. Probes that have exceeded their time limit
+    /// are counted as failed first.
     pub fn snapshot(&self) -> BreakerSnapshot {
         self.shared.snapshot(time::now())
     }
 
-    /// Returns when the circuit last began or stopped to reject calls, or `None` if it never did.
+    /// Returns when the circuit last switched between admitting and rejecting calls, or `None` if
+    /// it never did.
     pub(crate) fn admission_changed_at(&self) -> Option<Instant> {
         self.shared.reports.admission_changed_at()
     }
@@ -252,7 +253,8 @@ impl LayerControl for BreakerHandle {
         let (slow, probes) = (snapshot.slow(), snapshot.failed_probations());
         let changed = self.admission_changed_at().map(|at| Age::since(at, now));
         let name = match state {
-            // An open circuit is half-open for moments, again and again.
+            // In an outage the circuit is briefly half-open for each probe, so both states are
+            // shown as open.
             State::Open | State::HalfOpen => "open",
             State::Closed => "closed",
             State::ForcedOpen => "forced open",

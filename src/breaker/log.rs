@@ -1,4 +1,5 @@
-//! Logs an outage in a few lines: its start with its cause, and its end with its cost.
+//! Logs an outage in a few lines: its start with its cause, and its end with its duration and its
+//! rejected and failed calls.
 //!
 //! All transitions in between are logged at level debug.
 
@@ -13,24 +14,26 @@ use super::opening::CallStats;
 use super::shards::Shards;
 use super::state::{Cause, Epoch, Opened, State, Transition};
 
-/// A circuit flaps if it opens again this often, each time less than [`TTL_FROM_END`] after it closed.
-/// Its outage then lasts until it stays closed.
+/// A circuit *flaps* if it opens again this often, each time less than [`TTL_FROM_END`] after it
+/// closed. The log then treats all openings as one outage, until the circuit stays closed.
 const REOPENINGS_TO_FLAP: u32 = 2;
 
 #[derive(Debug)]
 pub(super) struct CircuitLog {
-    /// Is on while a circuit that has flapped is closed, so that healthy calls take no lock.
+    /// On while a circuit that has flapped is closed, and the end of its outage is not logged yet.
+    /// Healthy calls read this flag, so that they need not lock `history`.
     has_unlogged_end: Toggle,
-    /// `None` until the first transition, because a stack for each key has many circuits.
+    /// `None` until the first transition. This saves memory if each key has its own circuit.
     history: Lock<Option<Box<History>>>,
 }
 
 #[derive(Debug)]
 struct History {
-    /// Threads may report out of order.
+    /// The newest epoch that was reported. Threads may report transitions out of order.
     epoch: Epoch,
     outage: Option<Outage>,
-    /// `Some` while the circuit admits all calls, after it has rejected them.
+    /// The time at which the circuit closed again. `None` while it rejects calls, and before it
+    /// first opens.
     closed: Option<Instant>,
     quick_reopenings: u32,
 }
@@ -40,12 +43,12 @@ struct Outage {
     began: Instant,
     /// The end of the latest open duration.
     open_until: Instant,
-    /// The calls that the circuit had rejected before.
+    /// The number of calls that the circuit had rejected before this outage.
     rejected_before: u64,
     failed: u64,
 }
 
-/// The facts that a transition lacks.
+/// The statistics and the failure that opened the circuit, for the log.
 #[derive(Clone, Copy)]
 pub(super) struct OpeningReason<'a> {
     /// The statistics that have opened the circuit.
@@ -54,7 +57,7 @@ pub(super) struct OpeningReason<'a> {
     pub(super) failure: Option<&'a dyn fmt::Display>,
 }
 
-/// The meaning of a transition for the log.
+/// The kind of log entry for a transition.
 enum LogEntry {
     OutageBegins,
     FlappingBegins,
@@ -214,7 +217,8 @@ impl History {
         }
     }
 
-    /// Returns `None` if the outage has begun earlier.
+    /// Records that the circuit has opened. Returns `None` if this continues an outage that was
+    /// already logged.
     fn open(
         &mut self,
         opened: Opened,

@@ -100,17 +100,21 @@
 //!   at least that time, within a limit. See [`OnPushback`].
 //!
 //! **Half-open.** The circuit admits `probes` test calls, the *probes*, and closes when
-//! `probe_successes` of them have succeeded. Each probe must succeed within `probe_lease`, its
-//! *lease*.
+//! `probe_successes` of them have succeeded. Each probe must succeed within its time limit,
+//! `probe_lease`.
 //!
-//! - A probe that is dropped or has an ignored outcome releases its slot for another call.
+//! - A probe that is dropped or has an ignored outcome releases its slot for another call. A probe
+//!   with an [old idempotency key](#idempotency-keys) is an exception: it can also count as a
+//!   failure or as a success.
 //! - If a probe hangs, the next probe is admitted after one more open duration, or after a
-//!   hundredth of the oldest probe's age if that is longer. The hung probe counts as failed when
-//!   its lease ends.
-//! - A probe that succeeds within its lease counts, even if quicker probes have failed meanwhile.
+//!   hundredth of the oldest probe's age if that is longer. The hung probe counts as failed at its
+//!   time limit.
+//! - A probe that succeeds within its time limit counts, even if quicker probes have failed
+//!   meanwhile.
 //!
 //! So neither hung nor dropped probes can keep the circuit half-open without admitting calls. With
-//! [`Rule::Textbook`], a probe keeps its slot for its whole lease, and a late success is ignored.
+//! [`Rule::Textbook`], a probe keeps its slot until it ends or reaches its time limit, and a late
+//! success is ignored.
 //!
 //! **Closed again.** With a [`ramp`](BreakerConfig::ramp), the share of admitted calls grows
 //! gradually, so that the recovered service does not get the full load at once.
@@ -118,8 +122,8 @@
 //! # The textbook breaker
 //! The default breaker opens only for an [outage](#outages), and has several rules that avoid
 //! rejecting calls that would succeed. [`BreakerConfig::textbook`] has none of these rules. It
-//! follows only your thresholds,
-//! [as the guide describes](crate::guide::breaker#the-textbook-breaker). In detail:
+//! opens and closes at your thresholds, [as the guide
+//! describes](crate::guide::breaker#the-textbook-breaker). In detail:
 //!
 //! - Only calls that have ended count, and only if the state has not changed since they began.
 //! - If you set both `consecutive_failures` and `failure_ratio`, either one opens the circuit.
@@ -128,6 +132,8 @@
 //! - Timeouts are failures. A [cancelled](#cancelled-calls) call does not count, and a cancelled
 //!   probe releases its slot. So to detect a service that hangs, **set a timeout below your
 //!   callers' deadline,** or use [`Cancelled::FailureAfter`].
+//! - The rules for [old idempotency keys](#idempotency-keys) apply to this breaker too. They can
+//!   close the circuit without a successful call.
 //!
 //! In a settings file:
 //!
@@ -216,8 +222,8 @@
 //! # Late results
 //! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was
 //! admitted. A result from an earlier epoch is ignored and counted as stale. The exceptions are the
-//! success of a probe within its lease, and a success that ends an [outage](#outages). So a call
-//! from before the outage can neither close the circuit nor open it again.
+//! success of a probe within its time limit, and a success that ends an [outage](#outages). So a
+//! call from before the outage can neither close the circuit nor open it again.
 //!
 //! # Services that hang
 //! A hung service returns no results, and its callers often leave before a timeout ends. The
@@ -237,8 +243,8 @@
 //!   user may have left a web page that made many calls. After three consecutive failures, every
 //!   overdue call counts.
 //!
-//! With a [`slow_ratio`](BreakerConfig::slow_ratio), a call also counts as slow while it is still in
-//! flight, once it is older than [`slow_duration`](BreakerConfig::slow_duration).
+//! With a [`slow_ratio`](BreakerConfig::slow_ratio), a call also counts as slow while it is still
+//! in flight, once it is older than [`slow_duration`](BreakerConfig::slow_duration).
 //!
 //! # Cancelled calls
 //! [`Cancelled`] determines how a dropped call is counted. By default it is not counted unless it
@@ -261,10 +267,33 @@
 //! [`Unsettled`] until its result is known.
 //!
 //! - The result counts in the epoch in which the call was admitted.
-//! - A probe keeps its slot until it is settled or its lease ends. The strategies for HTTP and gRPC
-//!   settle a probe as a success with its first data.
+//! - A probe keeps its slot until it is settled or reaches its time limit. The strategies for HTTP
+//!   and gRPC settle a probe as a success with its first data.
 //! - A call that is dropped unsettled counts as cancelled, and is never overdue.
 //! - The duration of the call is the time until its response, so a long stream is not a slow call.
+//!
+//! # Idempotency keys
+//! A server that has seen a request's idempotency key before may return a stored failure:
+//! `outcome_unknown`, or the replay of a server error. The classifiers for HTTP and gRPC recognise
+//! these responses. The following applies to every [`Rule`], also to the textbook breaker.
+//!
+//! - If the stack has generated the key for this call, the failure always counts. The key cannot be
+//!   old, so a proxy has resent the request.
+//! - On a retry, the failure counts too, because it usually comes from an earlier attempt of the
+//!   same call.
+//! - Otherwise the key is *old*: an earlier call has used it, perhaps long ago. The breaker ignores
+//!   the failure.
+//!
+//! Old keys could take every probe slot, so a half-open circuit has two exceptions:
+//!
+//! - If another probe fails, the probes with old keys count as failures too.
+//! - A probe *blocks* a call if that call is rejected while the probe runs. A wait of 10 s begins
+//!   when the first probe that has blocked a call ends with an old key's failure. After the wait,
+//!   each such probe counts as a success, unless an older probe is still running. So the circuit
+//!   can close without a successful call.
+//!
+//! [The guide](crate::guide::breaker#requests-with-an-idempotency-key) describes the effects of
+//! proxies that retry, and of handlers that hang.
 //!
 //! # Readiness
 //! An open circuit is ready, so that `call` can reject at once. It does not poll the inner service.
@@ -332,8 +361,9 @@
 //!
 //! In every duration, [`Duration::MAX`](std::time::Duration::MAX) means no limit.
 //!
-//! The lease of a probe and the limit of a timeout layer are both 30 s by default. With a timeout
-//! inside the breaker, a hung probe therefore ends at about the same time as its lease.
+//! `probe_lease` and the limit of a timeout layer are both 30 s by default. With a timeout inside
+//! the breaker, a hung probe therefore times out at about the time when the breaker counts it as
+//! failed.
 //!
 //! `docs/measurements/figures.md` shows the traffic in which these defaults reject calls that would
 //! have succeeded.
@@ -356,7 +386,7 @@
 //! | `mainstay_breaker_state{state}` | gauge: 1 for the current state, 0 for the others |
 //! | `mainstay_breaker_transitions_total{to}` | transitions, by the new state |
 //! | `mainstay_breaker_stale_total` | results that came too late to count |
-//! | `mainstay_breaker_probes_in_flight` | gauge: probes in flight, also after their lease has ended |
+//! | `mainstay_breaker_probes_in_flight` | gauge: probes in flight, also after their time limit |
 //!
 //! | Event | Level | When |
 //! |---|---|---|
@@ -378,8 +408,8 @@
 //!   can open the circuit for all.
 //! - **[`OnPushback::Trip`] in front of a service that sheds load** or has limits per tenant. A
 //!   single rejection would then block every caller.
-//! - **A lease shorter than successful calls take.** Every probe then fails, and the circuit may
-//!   never close.
+//! - **A `probe_lease` shorter than successful calls take.** Every probe then fails, and the
+//!   circuit may never close.
 //! - **A breaker per request or connection.** It never sees enough calls. Create the layer once,
 //!   and clone the layer or its services.
 //!
@@ -387,12 +417,13 @@
 //! Put it inside the retry, so that each attempt is counted, and no attempt is spent on an open
 //! circuit. Put it outside the timeout of a single attempt, so that timeouts count as failures.
 
-// A healthy call: `service` asks `circuit`, which looks into `shards` for the phase (`state`).
+// A healthy call: `service` calls `circuit`, which reads the phase (`state`) from `shards`.
 // `future` holds the permit and returns the result to `circuit` and `shards`, which record it in
 // the `window`.
 //
-// For all other calls, `circuit` asks `policy`. It opens by `opening`, `evidence` and `hung_calls`,
-// and closes by `open_duration`, `half_open` and `ramp`. `report` writes metrics, and `log` events.
+// For all other calls, `circuit` calls `policy`, the state machine. Start there to read the rules.
+// It uses `opening` and `hung_calls` to open the circuit, and `open_duration`, `half_open` and
+// `ramp` to close it. `report` writes the metrics, and `log` writes the events.
 
 mod circuit;
 mod config;

@@ -15,7 +15,7 @@ pub(super) struct FailedOrSlow {
 }
 
 impl FailedOrSlow {
-    /// Returns `None` if the result is good.
+    /// Returns `None` if the call succeeded and was not slow.
     pub(super) fn new(failure: Option<Failure>, is_slow: bool) -> Option<Self> {
         let retry_after = match failure.map(Failure::requested_pushback) {
             Some(Pushback::After(wait)) => Some(wait),
@@ -34,8 +34,8 @@ pub(super) fn trip_duration(
     (*config.pushback == OnPushback::Trip && !requested.is_zero()).then_some(requested)
 }
 
-/// Returns the open duration after `bad` and `failed` half-open states. `outage` is the time that
-/// an outage has lasted.
+/// Returns the open duration after a failed or slow call. `failed` is the number of failed
+/// half-open periods. `outage` is the time that an outage has lasted.
 pub(super) fn open_duration(
     config: &BreakerConfig,
     failed: u32,

@@ -1,4 +1,4 @@
-//! The limits at which a closed circuit opens.
+//! The thresholds at which a closed circuit opens.
 
 use std::num::NonZeroU32;
 
@@ -16,7 +16,7 @@ pub(super) struct CallStats {
     pub(super) consecutive_failures: u32,
 }
 
-/// Returns the limit that `stats` exceed, if any.
+/// Returns the reason to open the circuit, if `stats` reach a threshold.
 pub(super) fn cause(
     config: &BreakerConfig,
     stats: CallStats,

@@ -14,18 +14,19 @@ pub(super) struct Permit {
     pub(super) role: Role,
     /// In nanoseconds since the circuit's origin.
     pub(super) started: u64,
-    /// The nanoseconds until the response, if that has arrived and the call is not settled yet.
+    /// The nanoseconds until the response, if that has arrived and the result is not recorded yet.
     pub(super) took: Option<NonZeroU64>,
 }
 
 /// The role of an admitted call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// An ordinary call, with the period in which it began if it is tracked as in flight.
+    /// An ordinary call. It has the [`Period`] in which it began if slow calls in flight are
+    /// tracked.
     Call(Option<Period>),
     /// A probe. Its result decides whether the circuit closes.
     Probe(ProbeId),
-    /// A call that passes only because of a trial. The circuit does not learn from it.
+    /// A call that passes only because of a dry run. Its result is not recorded.
     DryRun,
 }
 
@@ -39,12 +40,13 @@ impl Permit {
         }
     }
 
-    /// Fixes the age of the call at its response.
+    /// Records that the response has arrived. The age of the call stops growing.
     pub(super) fn respond(&mut self, now: u64) {
         self.took = NonZeroU64::new(now.saturating_sub(self.started).max(1));
     }
 
-    /// Returns the start of the call. A stream counts as begun just before its end.
+    /// Returns the start of the call. For a call whose result is recorded after its response, such
+    /// as a stream, the time since the response is left out.
     pub(super) fn began(&self, now: u64) -> u64 {
         self.took
             .map_or(self.started, |took| now.saturating_sub(took.get()))

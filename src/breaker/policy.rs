@@ -1,4 +1,19 @@
-//! The state machine of a circuit.
+//! The state machine of a circuit. It has three main states:
+//!
+//! - **Closed** admits calls. [`Policy::evaluate`] opens the circuit if too many fail or are slow.
+//! - **Open** rejects calls. After the open duration, [`Policy::admit`] makes the circuit
+//!   half-open.
+//! - **Half-open** admits a few test calls, the probes. [`Policy::record_probe`] closes the circuit
+//!   if they succeed, and opens it again if they fail.
+//!
+//! `transitions` carries out these changes. The other submodules add rules to the plain state
+//! machine:
+//!
+//! - `outage`: the heuristics of the default rule.
+//! - `expiry`: old failures no longer count.
+//! - `old_keys`: probes that resend an old idempotency key.
+//! - `control`: manual changes through the handle.
+//! - `dry_run`: the state that is reported in a dry run.
 //!
 //! # Invariants
 //! - B1: every transition begins a new epoch. Results of other epochs never open a circuit.
@@ -9,11 +24,11 @@
 //!   and never exceeds `open_max`. A time that the service requests replaces it. A duration set by
 //!   the handle is not limited.
 //! - B4: a call is admitted after a bounded time, regardless of the results of earlier calls.
-//!   Exceptions: a forced-open circuit, a circuit that is open without an end, and a probe lease of
-//!   `Duration::MAX`. During a ramp, only a share of the calls is admitted.
+//!   Exceptions: a forced-open circuit, a circuit that is open without an end, and a `probe_lease`
+//!   of `Duration::MAX`. During a ramp, only a share of the calls is admitted.
 //! - B5: a success never opens the circuit.
-//! - B6: bad results expire only with `forget_failures`. They then neither keep a circuit open nor
-//!   help to open it. An open duration is never cut short.
+//! - B6: failed and slow calls expire only with `forget_failures`. They then neither keep a circuit
+//!   open nor help to open it. An open duration is never cut short.
 //!
 //! The invariants of the probes are in `half_open`.
 
@@ -41,25 +56,29 @@ use outage::OutageDetector;
 
 #[derive(Debug)]
 enum CircuitState {
+    /// Holds the ramp while only a share of the calls is admitted.
     Closed(Option<Ramp>),
     /// Open until this instant; `None` means until it is reset.
     Open(Option<Instant>),
     /// Boxed: few circuits are half-open, and this state would enlarge all of them.
     HalfOpen(Box<HalfOpen>),
+    /// Set by the handle. Rejects all calls.
     ForcedOpen,
+    /// Set by the handle, or by `enabled(false)`. Admits all calls.
     Disabled,
 }
 
 /// Decides transitions and admissions. It owns no clock, lock or random source.
 ///
-/// The `draw` arguments are 64 random bits, for the jitter.
+/// The `random` arguments are 64 random bits, for the jitter.
 #[derive(Debug)]
 pub(super) struct Policy {
     pub(super) config: BreakerConfig,
     epoch: Epoch,
     state: CircuitState,
-    /// The state that was last reported. It differs from `state` during a trial.
+    /// The state that was last reported. It differs from `state` during a dry run.
     last_visible: State,
+    /// The half-open periods that have failed since the circuit last closed.
     pub(super) failed_half_opens: u32,
     pub(super) last_cause: Option<Cause>,
     opened_by: CallStats,
@@ -70,13 +89,17 @@ pub(super) struct Policy {
     probing: Option<Probing>,
 }
 
+/// The data that lasts from the opening of a circuit through all its half-open periods.
 #[derive(Clone, Copy, Debug)]
 struct Probing {
+    /// The epoch in which the circuit opened.
     since: Epoch,
-    /// The successes of probes whose half-open state had failed. A failure is often quicker than a
-    /// success, so a slow service with a few failures would otherwise never get its circuit closed.
+    /// The probes that succeeded after their half-open period had failed. A failure is often
+    /// quicker than a success, so without them the circuit of a slow service with a few failures
+    /// would never close.
     late_successes: u8,
-    /// The time of the opening, if that was for an outage.
+    /// The time at which the circuit opened. `Some` only if `Rule::Outage` opened it and may close
+    /// it early.
     outage_since: Option<Instant>,
 }
 
@@ -143,8 +166,8 @@ impl Policy {
         (admission, transition)
     }
 
-    /// Opens the circuit if a bad result of `epoch` exceeds a limit. `stats` already include the
-    /// result.
+    /// Opens the circuit if a threshold is reached after a failed or slow call of `epoch`. `stats`
+    /// already include that call.
     pub(super) fn evaluate(
         &mut self,
         epoch: Epoch,
@@ -168,8 +191,8 @@ impl Policy {
         Some(transition)
     }
 
-    /// Records the result of a probe of `epoch`. `bad` is `None` if the probe succeeded. It has
-    /// `held` its lease for this time.
+    /// Records the result of a probe of `epoch`. `failed_or_slow` is `None` if the probe succeeded.
+    /// `held` is the time since the probe was admitted.
     pub(super) fn record_probe(
         &mut self,
         epoch: Epoch,
@@ -194,9 +217,10 @@ impl Policy {
         (result, transition)
     }
 
-    /// Counts probes as failed if their lease has ended.
+    /// Counts probes as failed if they have reached their time limit.
     ///
-    /// If this opens the circuit, the open duration begins when the lease ended, not at `now`.
+    /// If this opens the circuit, the open duration begins when the limit was reached, not at
+    /// `now`.
     pub(super) fn expire(&mut self, now: Instant, random: u64) -> Option<Transition> {
         let CircuitState::HalfOpen(half_open) = &mut self.state else {
             return None;
@@ -264,14 +288,16 @@ impl Policy {
         }
     }
 
-    /// Returns true if a new circuit can replace this one, which has had no call for `idle`.
+    /// Returns true if this circuit can be dropped, and later replaced by a new one. It has had no
+    /// call for `idle`.
     pub(super) fn is_evictable(&self, idle: Duration, now: Instant) -> bool {
         let is_long_past = |until| now.saturating_duration_since(until) >= idle;
         match &self.state {
             CircuitState::Closed(_) => true,
             CircuitState::Disabled => !self.config.enabled,
             CircuitState::ForcedOpen => false,
-            // The verdict of a trial must not keep another key from getting a stack.
+            // In a dry run the circuit rejects nothing, so it must not keep another key from
+            // getting a stack.
             _ if self.is_dry_run() => true,
             _ if self.last_cause == Some(Cause::Handle) => false,
             CircuitState::Open(until) => until.is_some_and(is_long_past),

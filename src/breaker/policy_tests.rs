@@ -23,7 +23,7 @@ fn with_retry_after(wait: Duration) -> FailedOrSlow {
     }
 }
 
-/// Round numbers, independent of the defaults.
+/// Returns settings with round numbers, so that the tests do not depend on the defaults.
 fn config() -> BreakerConfig {
     BreakerConfig::default()
         .failure_ratio(Ratio::hundredths(50))

@@ -12,8 +12,9 @@ impl BreakerLayer<ByStatus, RequestContext> {
     /// Creates a breaker that classifies responses by status and `Retry-After` ([`ByStatus`]). It
     /// reads deadlines from the request's extensions ([`RequestContext`]).
     ///
-    /// The outcome of a call is recorded with the response head. To also count an interrupted body
-    /// as a failure, use [`settle`](Self::settle) with [`AtBodyEnd`](crate::http::AtBodyEnd).
+    /// The outcome of a call is recorded when the response headers arrive. To also count an
+    /// interrupted body as a failure, use [`settle`](Self::settle) with
+    /// [`AtBodyEnd`](crate::http::AtBodyEnd).
     ///
     /// # Errors
     /// If a setting is out of range.

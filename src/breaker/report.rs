@@ -77,7 +77,8 @@ impl Reports {
         }
     }
 
-    /// Returns when the circuit last began or stopped to reject calls, or `None` if it never did.
+    /// Returns when the circuit last switched between admitting and rejecting calls, or `None` if
+    /// it never did.
     pub(super) fn admission_changed_at(&self) -> Option<Instant> {
         self.latest.borrow().admission_changed_at
     }
@@ -111,8 +112,8 @@ impl Reports {
 
     /// Reports transitions.
     ///
-    /// Threads may arrive here out of order. So the gauges change by difference, and the watch
-    /// keeps the newer epoch.
+    /// Threads may arrive here out of order. So the gauges are incremented and decremented instead
+    /// of set, and the watch keeps the newer epoch.
     pub(super) fn transitions(&self, transitions: [Option<Transition>; 2]) {
         let transitions = transitions.into_iter().flatten();
         if transitions.clone().next().is_none() {
@@ -175,7 +176,7 @@ pub struct StateWatch {
     latest: watch::Receiver<LatestState>,
 }
 
-// The state is replaced whole, so a panic leaves it valid.
+// The state is replaced as a whole, so it is still valid after a panic.
 impl UnwindSafe for StateWatch {}
 impl RefUnwindSafe for StateWatch {}
 

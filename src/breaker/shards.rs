@@ -190,7 +190,8 @@ impl Shards {
         }
     }
 
-    /// Forgets the bad results before the `newest` call. A window by time forgets them by itself.
+    /// Forgets the failed and slow calls before the `newest` call. A time-based window is not
+    /// changed, because its calls leave it anyway.
     pub(super) fn forget_failed_and_slow(&self, newest: Option<Sample>) {
         let shard = self.by_thread.mine().lock();
         if let ShardWindow::Count(window) = &shard.window {
@@ -233,7 +234,7 @@ impl Shards {
         u64::try_from(slow.fold(0, i64::saturating_add)).unwrap_or(0)
     }
 
-    /// Returns the calls since the last invocation.
+    /// Returns the counts of calls of all shards, and resets them.
     pub(super) fn take_activity(&self) -> Activity {
         let mut sum = Activity::default();
         for shard in self.by_thread.iter() {

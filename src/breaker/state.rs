@@ -72,7 +72,7 @@ pub enum Cause {
     ConsecutiveFailures,
     /// A failure asked callers to retry later.
     Pushback,
-    /// The probes of the half-open circuit failed.
+    /// The probes failed, which ended the half-open period.
     Probation,
     /// The [`BreakerHandle`](super::BreakerHandle) opened it.
     Handle,
@@ -124,8 +124,8 @@ impl BreakerSnapshot {
         self.state
     }
 
-    /// Returns the state that the circuit would have without its trial, or `None` if it is not in
-    /// trial.
+    /// Returns the state that the circuit would have without its [dry run](super#dry-run), or
+    /// `None` if no dry run is in effect.
     pub const fn trial_state(&self) -> Option<State> {
         self.trial_state
     }
@@ -176,12 +176,13 @@ impl BreakerSnapshot {
         self.time_left
     }
 
-    /// Returns the number of probes in flight, without those that have exceeded their lease.
+    /// Returns the number of probes in flight, without those that have exceeded their time limit,
+    /// `probe_lease`.
     pub const fn probes_in_flight(&self) -> usize {
         self.probes_in_flight
     }
 
-    /// Returns how many half-open states have failed since the circuit was last closed. Each one
+    /// Returns how many half-open periods have failed since the circuit was last closed. Each one
     /// doubles the open duration.
     pub const fn failed_probations(&self) -> u32 {
         self.failed_probations
@@ -193,7 +194,7 @@ impl BreakerSnapshot {
     }
 
     /// Returns the number of results that came too late to count. Either the state had changed
-    /// since the call was admitted, or a probe's lease had ended.
+    /// since the call was admitted, or a probe had exceeded its time limit.
     pub const fn stale(&self) -> u64 {
         self.stale
     }
@@ -247,7 +248,7 @@ pub(super) enum AdmittedAs {
     Probe(ProbeId),
 }
 
-/// The circuit rejects calls.
+/// A decision to reject a call, with the time at which to try again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Rejected {
     pub(super) epoch: Epoch,
@@ -313,7 +314,7 @@ pub(super) struct Transition {
     pub(super) to: State,
     pub(super) epoch: Epoch,
     pub(super) opened: Option<Opened>,
-    /// True if the circuit closed without a probe, because its bad results had expired.
+    /// True if the circuit closed without a probe, because its failures had expired.
     pub(super) is_after_expiry: bool,
 }
 

@@ -204,7 +204,7 @@ impl CountWindow {
         self.total
     }
 
-    /// Starts again with the `newest` call, if any earlier call was bad.
+    /// Clears the window except for the `newest` call, if any earlier call failed or was slow.
     pub(super) fn forget_failed_and_slow(&mut self, newest: Option<Sample>) {
         let mut own = Counts::default();
         newest.inspect(|sample| own.add(*sample));

@@ -8,7 +8,7 @@ pub(super) struct History {
     pub(super) streak: Vec<(Time, Time)>,
     /// True if a failure came before a success.
     is_flaky: bool,
-    /// True if another call was in flight at a failure of the run.
+    /// True if another call was in flight at a failure of the streak.
     is_concurrent: bool,
     /// `None` before the first success.
     longest_success: Option<Time>,
@@ -43,7 +43,8 @@ impl History {
         4 * (sum / self.streak.len().max(1) as Time)
     }
 
-    /// Returns whether a probe of this age is a sign of life, or `None` if statistics decide.
+    /// Returns whether a probe of this age suggests a recovery. Returns `None` if that depends on
+    /// statistics that the model does not compute.
     pub(super) fn suggests_recovery(&self, age: Time) -> Option<bool> {
         match self.longest_success {
             _ if age <= self.failure_tail_duration() => Some(false),
@@ -52,7 +53,8 @@ impl History {
         }
     }
 
-    /// Returns whether the service is down, or `None` if only statistics can decide that.
+    /// Returns whether the service is down, or `None` if that depends on statistics that the model
+    /// does not compute.
     pub(super) fn is_outage(&self, in_flight: usize) -> Option<bool> {
         if self
             .streak

@@ -31,10 +31,10 @@ pub(super) struct Model {
     pub(super) probing: Option<Probing>,
     history: History,
     in_flight: usize,
-    /// The time from which the bad results so far no longer count.
+    /// The time at which the failed and slow calls so far expire.
     expiry: Option<Time>,
-    /// The state of the circuit after the current step. The model follows it only where statistics
-    /// decide.
+    /// The state of the real circuit after the current step. The model copies it only for decisions
+    /// that depend on statistics that the model does not compute.
     pub(super) circuit_state: State,
 }
 
@@ -344,7 +344,7 @@ impl Model {
         self.config = config;
     }
 
-    /// Returns the age of an outage that any sign of life ends.
+    /// Returns the age of the outage, if the rules for closing early apply.
     fn outage(&self) -> Option<Time> {
         let since = self.probing?.outage_since?;
         self.closes_early().then_some(self.now - since)

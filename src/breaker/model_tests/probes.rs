@@ -1,4 +1,4 @@
-//! The model's way back to a closed circuit: probes, and the ramp.
+//! The model's probes and ramp.
 
 use std::time::Duration;
 
@@ -13,8 +13,9 @@ pub(super) struct HalfOpen {
     pub(super) hang_after: Duration,
     pub(super) successes: usize,
     pub(super) failures: usize,
-    /// The time from which a probe was welcome, and the time until which all calls are probes.
+    /// The time at which the next probe is due.
     pub(super) due: Time,
+    /// Every call is admitted as a probe until this time.
     pub(super) unlimited_until: Time,
 }
 
@@ -26,7 +27,7 @@ pub(super) struct Probe {
 }
 
 impl HalfOpen {
-    /// Returns true if the call is admitted. The shortest pause is `Some` in an outage.
+    /// Returns true if the call is admitted. `min_idle` is `Some` in an outage.
     pub(super) fn admit(
         &mut self,
         id: u64,

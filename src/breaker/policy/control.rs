@@ -39,8 +39,9 @@ impl Policy {
         self.open(now, duration, Cause::Handle)
     }
 
-    /// Replaces the settings. An open duration, half-open state or ramp that has begun keeps the
-    /// old ones, except the lease. The state changes only if the breaker is turned on or off.
+    /// Replaces the settings. An open duration, half-open period or ramp that has begun keeps the
+    /// old settings, except `probe_lease`. The state changes only if the breaker is turned on or
+    /// off.
     pub(in crate::breaker) fn reconfigure(&mut self, config: BreakerConfig) -> Option<Transition> {
         let (was_enabled, is_enabled) = (self.config.enabled, config.enabled);
         if let CircuitState::HalfOpen(half_open) = &mut self.state {

@@ -1,4 +1,4 @@
-//! The state that callers see while the circuit is in trial.
+//! The state that callers see during a dry run.
 //!
 //! The state machine runs as usual. But all calls pass, so metrics, logs and watches show a closed
 //! circuit.
@@ -11,8 +11,8 @@ use crate::time::Instant;
 use super::{CircuitState, Policy};
 
 impl Policy {
-    /// Returns true if calls pass that the circuit would reject. An operator who opens the circuit
-    /// by the handle means it, so that suspends the trial.
+    /// Returns true if a dry run is in effect. It is suspended while the handle holds the circuit
+    /// open, because that is a manual override.
     pub(in crate::breaker) fn is_dry_run(&self) -> bool {
         let is_held_open = match self.state {
             CircuitState::ForcedOpen => true,
@@ -30,9 +30,9 @@ impl Policy {
         }
     }
 
-    /// Begins a new epoch if a trial has begun or ended while the circuit rejects calls. Watches
-    /// and the log follow only new epochs. The open duration stays, and probes in flight
-    /// still count.
+    /// Begins a new epoch if a dry run has begun or ended while the circuit is open or half-open.
+    /// Watches and the log report a change only if it has a new epoch. The open duration stays, and
+    /// probes in flight still count.
     pub(in crate::breaker) fn switch_dry_run(&mut self, now: Instant) -> Option<Transition> {
         if self.last_visible == self.visible_state() {
             return None;
@@ -45,7 +45,8 @@ impl Policy {
             }
         };
         let opened = Opened {
-            // The handle's open duration is over, so its cause must not suspend a trial again.
+            // The open duration that the handle set is over. Keeping `Cause::Handle` would suspend
+            // the dry run again.
             cause: self
                 .last_cause
                 .filter(|cause| *cause != Cause::Handle)

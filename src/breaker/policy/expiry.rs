@@ -8,12 +8,13 @@ use crate::time::Instant;
 
 use super::{CircuitState, Policy};
 
-/// A probe of this age may hang. The bad results then wait for its end before they expire.
+/// A probe of this age may be hanging. The circuit then waits for the probe to end, even if the
+/// failures have expired.
 const HUNG_PROBE_AGE: Duration = Duration::from_secs(10);
 
 impl Policy {
-    /// Records the times of a call with a bad result. A circuit that stays open for long remembers
-    /// it longer, so that calls which are rarer than a minute can open it.
+    /// Postpones the expiry after a failed or slow call. A long open duration postpones it further,
+    /// so that calls which are more than a minute apart can still open the circuit.
     pub(in crate::breaker) fn extend_expiry(&mut self, began: Instant, now: Instant) {
         self.expiry.record(began, now);
         let open = self.config.open_max.filter(|max| *max != Duration::MAX);
@@ -21,8 +22,8 @@ impl Policy {
         self.expiry.extend(now, open.saturating_add(TTL_FROM_END));
     }
 
-    /// Forgets the bad results of a closed circuit if they had expired when a call `began`. Returns
-    /// true if the statistics must forget them too.
+    /// Forgets the failed and slow calls of a closed circuit if they had expired when a call
+    /// `began`. Returns true if the shards must forget them too.
     #[must_use]
     pub(in crate::breaker) fn forget_expired(&mut self, began: Instant) -> bool {
         let has_expired = self.expired_at(began).is_some();
@@ -33,7 +34,8 @@ impl Policy {
         has_expired
     }
 
-    /// Returns the instant at which the reason for an open or half-open circuit has expired.
+    /// Returns the time at which the failures expired, if an open or half-open circuit may
+    /// therefore close.
     pub(super) fn open_state_expired_at(&self, now: Instant) -> Option<Instant> {
         let may_close = match &self.state {
             CircuitState::Open(until) => until.is_some(),
@@ -43,7 +45,7 @@ impl Policy {
         self.expired_at(now).filter(|_| may_close)
     }
 
-    /// Closes a circuit whose bad results expired at this instant. A ramp has run since then.
+    /// Closes a circuit whose failures expired at the time `at`. A ramp counts from that time.
     pub(super) fn close_after_expiry(&mut self, at: Instant) -> Transition {
         self.detector.reset_streak();
         Transition {
@@ -52,7 +54,7 @@ impl Policy {
         }
     }
 
-    /// Returns the instant at which the bad results have expired, if they have.
+    /// Returns the time at which the failed and slow calls expired, or `None` if they still count.
     fn expired_at(&self, now: Instant) -> Option<Instant> {
         let passed = self.expiry.passed_at(now);
         passed.filter(|_| self.config.forgets_failures())

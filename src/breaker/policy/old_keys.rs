@@ -1,4 +1,13 @@
-//! The rule for probes that resend an old idempotency key.
+//! The rule for probes that resend an old idempotency key. It applies to every `Rule`, also to the
+//! textbook breaker.
+//!
+//! A server responds to such a key with the stored failure of an earlier call. That response shows
+//! nothing about the service's health now, so the breaker ignores it. There are two exceptions for
+//! probes, because old keys could otherwise take every probe slot and keep the circuit half-open:
+//!
+//! - If another probe fails, the probes with old keys count as failures too.
+//! - If probes with old keys have blocked other calls for [`OLD_KEY_PROBE_LIMIT`], further ones
+//!   that block a call count as successes.
 
 use std::time::Duration;
 
@@ -9,8 +18,11 @@ use crate::time::Instant;
 
 use super::Policy;
 
-/// The time for which probes with old idempotency keys may keep other calls out. It is the default
-/// window, and spans the usual gaps between bursts of new requests.
+/// The time for which probes with old keys may block other calls before they count as successes.
+///
+/// With a shorter time, the circuit could close between two bursts of new requests in an outage.
+/// With a longer time, a worker that resends old keys would wait longer. The value is the length of
+/// the default window. It was chosen on eight cases, not from measured gaps between bursts.
 const OLD_KEY_PROBE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The failures that the probes of one half-open period have returned, with new and with old keys.
@@ -20,9 +32,11 @@ pub(in crate::breaker) struct ProbeFailures {
     count: u8,
     /// The ignored probes with old idempotency keys. They become failures if another probe fails.
     ignored_old_keys: u8,
-    /// The probes with a lower id had begun when a call last found no free slot.
+    /// The id of the next probe at the latest rejection. The probes with a lower id had begun by
+    /// then.
     id_at_rejection: ProbeId,
-    /// The time since which probes with old idempotency keys have kept other calls out.
+    /// The time at which a probe that had blocked another call first ended with an old key's
+    /// failure.
     blocking_since: Option<Instant>,
 }
 
@@ -45,10 +59,10 @@ impl ProbeFailures {
         self.id_at_rejection = next;
     }
 
-    /// Records a probe that got the failure of an earlier call. Returns how it counts.
+    /// Classifies a probe whose response was the stored failure of an old idempotency key.
     ///
-    /// Such a probe has not reached the handler, so it fails only together with another probe.
-    /// If it never failed, it could take the last slot that the failed probes have left.
+    /// Such a probe has not reached the handler, so it counts as failed only if another probe
+    /// fails. It must count then, or old keys could take the last free slot again and again.
     fn old_key_outcome(&mut self, probe: ProbeId, is_oldest: bool, now: Instant) -> Outcome {
         if self.count > 0 {
             return Outcome::Failure(Failure::transient());
@@ -57,7 +71,7 @@ impl ProbeFailures {
         let has_blocked_a_call = probe < self.id_at_rejection;
         if has_blocked_a_call {
             let since = *self.blocking_since.get_or_insert(now);
-            // An older probe may still fail.
+            // Only the oldest probe may count as a success, because an older one could still fail.
             if is_oldest && now.saturating_duration_since(since) >= OLD_KEY_PROBE_LIMIT {
                 return Outcome::Success;
             }
@@ -68,6 +82,8 @@ impl ProbeFailures {
 }
 
 impl Policy {
+    /// Classifies a probe of `epoch` that got the stored failure of an old key. The probe is
+    /// ignored if its half-open period is over.
     pub(in crate::breaker) fn old_key_outcome(
         &mut self,
         epoch: Epoch,
@@ -80,7 +96,8 @@ impl Policy {
         let is_oldest = half_open.is_oldest(probe);
         let outcome = half_open.failures.old_key_outcome(probe, is_oldest, now);
         if outcome == Outcome::Success {
-            // The outage may go on. If its failures counted as usual, the circuit would open late.
+            // The outage may continue. A success would add this streak to the service's normal
+            // failure rate, and the circuit would then open again too late.
             self.detector.reset_streak();
         }
         outcome

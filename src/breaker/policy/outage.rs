@@ -1,11 +1,21 @@
-//! The facts that a window of ended calls lacks: calls in flight, and the usual luck.
+//! The heuristics of the default rule, `Rule::Outage`: open only if the service is down, and close
+//! as early as possible.
 //!
-//! Failures often end sooner than successes, so the window can hold only failures while the service
-//! works. And a service that answers one call in twenty has long runs of failures by chance.
+//! [`OutageDetector`] distinguishes an outage from a failure streak that happened by chance. It
+//! uses the calls in flight and the service's normal failure rate.
+//!
+//! The window alone cannot do that. Failures often end sooner than successes, so the window can
+//! hold only failures while the service works. And a service that completes one call in twenty has
+//! long failure streaks by chance.
+//!
+//! `Rule::Ratio` shares two of the heuristics in this file: [`OutageDetector::calls_with_pending`]
+//! and [`Policy::record_late_probe`]. The textbook breaker uses none. Heuristics that have their
+//! own setting are in `expiry` (`forget_failures`) and `hung_calls` (`overdue_factor`).
 //!
 //! # Invariants
-//! - E1: every rule here only delays the opening, and only for a bounded run of failures.
-//! - E2: a service that never failed before, and has no calls in flight, needs no further evidence.
+//! - E1: the conditions for opening only delay it, and only for a failure streak of bounded length.
+//! - E2: a service that never failed before, and has no calls in flight, counts as down without a
+//!   longer streak.
 
 use std::mem::take;
 use std::time::Duration;
@@ -19,26 +29,32 @@ use crate::time::{self, Instant};
 
 use super::{CircuitState, Policy};
 
-/// The failures that outweigh one call that may still succeed. If it does, opening costs 2 %.
+/// The streak needs this many failures for each call in flight that may still succeed. Even if
+/// those calls do succeed, only 2 % of the calls work, so opening the circuit loses little.
 const FAILURES_PER_PENDING_CALL: f64 = 50.0;
-/// Only one call in fifty takes this multiple of the mean, if durations are exponential.
+/// A call is unusually long from this multiple of the mean duration. Only one call in fifty takes
+/// so long, if durations are exponentially distributed.
 const TAIL_FACTOR: u32 = 4;
-/// An outage must have lasted this multiple of the time in which its end will be noticed.
+/// The streak must have lasted this multiple of the time that the breaker needs to notice a
+/// recovery.
 const MIN_OUTAGE_FACTOR: u32 = 10;
 
-/// Calls that came one at a time are no burst after a shorter pause. It is the default window.
+/// If the failed calls came one at a time, a burst is expected only after this idle time. It is the
+/// length of the default window.
 const SEQUENTIAL_MIN_IDLE: Duration = Duration::from_secs(10);
 
-/// The probes that must outlive the failures to end an outage. One or two may be slow failures.
+/// The circuit closes once this many probes have run much longer than the failures took. One or two
+/// such probes may just be slow failures.
 const SLOW_PROBES_TO_CLOSE: usize = 3;
 
-/// The breaker accepts to lose one part in this many of the time that a service has been down.
+/// The breaker may notice a recovery late by 1 % of the time that the service has been down.
 const ONE_PERCENT_DIVISOR: u32 = 100;
 
-/// A service may always ask for this open duration, the shortest that `Retry-After` can state.
+/// A service can always request an open duration of this length. It is the shortest wait that
+/// `Retry-After` can state.
 const PUSHBACK_MIN: Duration = Duration::from_secs(1);
 
-/// The calls of all shards since they were last asked.
+/// Counts the calls since the policy last collected these counts from the shards.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::breaker) struct Activity {
     pub(in crate::breaker) began: u64,
@@ -47,7 +63,8 @@ pub(in crate::breaker) struct Activity {
     pub(in crate::breaker) took: u64,
     /// The latest start of a success, in nanoseconds since the circuit's origin.
     pub(in crate::breaker) latest_success: u64,
-    /// The current number. It is negative in a shard that ends the calls of other shards.
+    /// The number of calls in flight now. It can be negative in one shard, because a call may end
+    /// on another thread than it began on.
     pub(in crate::breaker) in_flight: i64,
 }
 
@@ -71,6 +88,7 @@ pub(in crate::breaker) struct FailedCall {
     pub(in crate::breaker) is_timeout: bool,
 }
 
+/// Tracks the failure streak and the calls in flight, to decide whether the service is down.
 #[derive(Debug, Default)]
 pub(in crate::breaker) struct OutageDetector {
     pub(in crate::breaker) history: FailureHistory,
@@ -82,7 +100,7 @@ pub(in crate::breaker) struct OutageDetector {
 /// The failures since the last success.
 #[derive(Clone, Copy, Debug)]
 struct Streak {
-    /// The start of the first failed call, its end, and the end of the latest one.
+    /// The start of the first failed call.
     began: Instant,
     first_ended: Instant,
     last_ended: Instant,
@@ -95,6 +113,7 @@ struct Streak {
 }
 
 impl OutageDetector {
+    /// Adds the calls that the shards have counted. A success among them ends the streak.
     pub(in crate::breaker) fn observe(&mut self, activity: Activity) {
         self.in_flight = u64::try_from(activity.in_flight).unwrap_or(0);
         self.latest_success = activity.latest_success;
@@ -131,8 +150,9 @@ impl OutageDetector {
         self.history.reset_streak();
     }
 
-    /// Returns the number of ended calls, and of those in flight that the window does not stand
-    /// for.
+    /// Returns the number of calls for the failure ratio: the ended calls, plus the calls in flight
+    /// that may still succeed. Calls in flight that the window's successes already represent are
+    /// left out.
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
@@ -145,7 +165,8 @@ impl OutageDetector {
         time_limit: Duration,
     ) -> u64 {
         let successes = to_f64(ended.calls.saturating_sub(ended.failures));
-        // In steady traffic, each call in flight has a predecessor in the window (Little's law).
+        // In steady traffic, the successes in the window explain this many calls in flight
+        // (Little's law).
         let accounted = match (window, self.history.usual_duration()) {
             (Window::Time { length, .. }, Some(took)) => successes * took.div_duration_f64(length),
             _ => successes * f64::MAX,
@@ -154,12 +175,12 @@ impl OutageDetector {
         ended.calls.saturating_add(pending)
     }
 
-    /// Returns true if the service is down, and not merely unlucky or slow to succeed.
+    /// Returns true if the service is down: neither chance nor slow successes explain the streak.
     pub(in crate::breaker) fn is_outage(&self, time_limit: Duration) -> bool {
         // Calls are rejected for this long after the service has recovered.
         let success = self.history.usual_duration().unwrap_or_default();
         let delay = success.min(self.failure_tail_duration());
-        // A call that began later and succeeded is newer evidence.
+        // The streak is out of date if a call that began later has succeeded.
         let is_latest = |streak: &Streak| streak.latest.began >= self.latest_success;
         self.streak.filter(is_latest).is_some_and(|streak| {
             self.history.is_down()
@@ -170,10 +191,11 @@ impl OutageDetector {
         })
     }
 
-    /// After a pause without calls, admits all calls for as long as the pause. The next call may be
-    /// the first of a burst, and the last failure is old evidence.
+    /// Admits all calls as probes after an idle time, for as long as the idle time lasted. The
+    /// service may have recovered meanwhile, and the next call may be the first of a burst.
     ///
-    /// A pause is longer than the open duration, and than `least`.
+    /// The idle time must exceed the open duration, [`Self::min_idle_time`], and 1 % of the time
+    /// that the outage has `lasted`.
     pub(super) fn admit_all_after_idle(
         &self,
         half_open: &mut HalfOpen,
@@ -191,7 +213,7 @@ impl OutageDetector {
         }
     }
 
-    /// Returns the shortest pause after which a burst may come.
+    /// Returns the idle time after which a burst of calls is expected.
     fn min_idle_time(&self) -> Duration {
         let is_concurrent = self.streak.is_some_and(|streak| streak.is_concurrent);
         if is_concurrent {
@@ -201,19 +223,20 @@ impl OutageDetector {
         }
     }
 
-    /// Returns true if a call of this age has outlived the failures, and does not seem to hang.
+    /// Returns true if a call of this age has run much longer than the failures took, but does not
+    /// seem to hang.
     fn suggests_recovery(&self, age: Duration) -> bool {
         let success = self.history.usual_duration().unwrap_or(Duration::MAX);
         self.failure_tail_duration() < age && age < success.saturating_mul(TAIL_FACTOR)
     }
 
-    /// Returns true if a call of this age began no earlier than the run of failures.
+    /// Returns true if a call of this age began no earlier than the failure streak.
     fn began_in_streak(&self, age: Duration, now: Instant) -> bool {
         self.streak
             .is_some_and(|streak| age <= now.saturating_duration_since(streak.began))
     }
 
-    /// Returns the age that few failures reach.
+    /// Returns a duration that few failed calls exceed.
     fn failure_tail_duration(&self) -> Duration {
         self.mean_failure().saturating_mul(TAIL_FACTOR)
     }
@@ -223,13 +246,16 @@ impl OutageDetector {
         self.streak.and_then(mean).unwrap_or_default()
     }
 
-    /// Estimates the calls in flight that are older than a failure, and so may still succeed.
+    /// Estimates how many calls in flight have run longer than a failure takes, and so may still
+    /// succeed.
     fn pending_calls(&self, time_limit: Duration) -> f64 {
-        // A call that reached its timeout was the oldest one.
+        // A call that timed out was the oldest in flight, so the others are not expected to
+        // succeed.
         let Some(streak) = self.streak.filter(|streak| !streak.latest.is_timeout) else {
             return 0.0;
         };
-        // No success takes longer than the lease. Older calls are endless streams, or they hang.
+        // No success takes longer than a probe's time limit. Older calls are endless streams, or
+        // they hang.
         let span = streak
             .last_ended
             .saturating_duration_since(streak.first_ended);
@@ -242,14 +268,16 @@ impl OutageDetector {
 }
 
 impl Policy {
-    /// Returns the age of the outage, if any sign of life closes the circuit.
+    /// Returns the time since the circuit opened for an outage. Returns `None` if the rules for
+    /// closing early do not apply.
     pub(super) fn outage(&self, now: Instant) -> Option<Duration> {
         let since = self.probing?.outage_since?;
         let lasted = now.saturating_duration_since(since);
         self.config.closes_early().then_some(lasted)
     }
 
-    /// Records the success of an ordinary call of an earlier epoch.
+    /// Closes the circuit if an ordinary call of an earlier epoch has succeeded during an outage.
+    /// The call must have begun during the failure streak or later.
     pub(in crate::breaker) fn record_late_success(
         &mut self,
         took: Duration,
@@ -261,6 +289,8 @@ impl Policy {
         Some(self.close(now))
     }
 
+    /// Records the result of a probe whose half-open period is over. A success within the time
+    /// limit still counts, except in the textbook breaker.
     pub(super) fn record_late_probe(
         &mut self,
         epoch: Epoch,
@@ -281,8 +311,9 @@ impl Policy {
         (ProbeResult::Passed, Some(self.close(now)))
     }
 
-    /// Returns true if several probes have outlived the failures of an outage. Their successes may
-    /// take minutes, in which all other calls would be rejected.
+    /// Returns true if several probes have run much longer than the failures took, so they will
+    /// probably succeed. Waiting for them could take minutes, in which all other calls would be
+    /// rejected.
     pub(super) fn probes_suggest_recovery(&self, now: Instant) -> bool {
         let CircuitState::HalfOpen(half_open) = &self.state else {
             return false;
@@ -293,7 +324,8 @@ impl Policy {
 }
 
 impl BreakerConfig {
-    /// Returns true if no setting asks for more than one sign of life to end an outage.
+    /// Returns true if the rules for closing early apply, so that any successful call ends an
+    /// outage.
     pub(super) fn closes_early(&self) -> bool {
         self.chosen_rule() == Rule::Outage
             && *self.probe_successes == 1
@@ -303,7 +335,7 @@ impl BreakerConfig {
 
 /// Returns the longest open duration that a service can request in an outage of this age.
 pub(in crate::breaker) fn pushback_limit(lasted: Duration) -> Duration {
-    // Many services ask for the same time in every response, whenever they will be back.
+    // Many services request the same wait in every response, regardless of when they will recover.
     one_percent(lasted).max(PUSHBACK_MIN)
 }
 

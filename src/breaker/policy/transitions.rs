@@ -13,6 +13,7 @@ use crate::time::{self, Instant};
 use super::{CircuitState, Policy, Probing};
 
 impl Policy {
+    /// Records that the circuit opens with the next transition.
     pub(super) const fn begin_probing(&mut self, outage_since: Option<Instant>) {
         self.probing = Some(Probing {
             since: self.epoch.next(),
@@ -35,6 +36,7 @@ impl Policy {
         self.enter(CircuitState::Closed(ramp), None)
     }
 
+    /// Opens the circuit again after a failed half-open period.
     pub(super) fn reopen(
         &mut self,
         now: Instant,
@@ -78,6 +80,7 @@ impl Policy {
         self.enter(CircuitState::Open(until), Some(Opened { cause, duration }))
     }
 
+    /// Sets the state and begins a new epoch.
     pub(super) fn enter(&mut self, state: CircuitState, opened: Option<Opened>) -> Transition {
         let from = self.phase().mode.state();
         if !matches!(from, State::Open | State::HalfOpen) {

@@ -23,7 +23,7 @@ impl Model {
         self.enter(Mode::Open(later(at, time)));
     }
 
-    /// Closes the circuit if its reason has expired.
+    /// Closes the circuit if the failures that opened it have expired.
     pub(super) fn close_after_expiry(&mut self) {
         let may_close = match &self.mode {
             Mode::Open(until) => *until != NEVER,
@@ -40,7 +40,8 @@ impl Model {
         }
     }
 
-    /// Forgets the bad results that had expired when a call began. That call is not recorded yet.
+    /// Forgets the failed and slow calls that had expired when a call began. That call is not
+    /// recorded yet.
     pub(super) fn forget_expired(&mut self, call: Call) {
         let forgets = self.config.forgets_failures();
         if self

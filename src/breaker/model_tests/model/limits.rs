@@ -1,4 +1,4 @@
-//! The model's window, and the limits at which it opens.
+//! The model's window, and the thresholds at which it opens.
 
 use crate::Ratio;
 use crate::breaker::{Rule, State, Window};
@@ -32,7 +32,7 @@ impl Model {
         )
     }
 
-    /// Returns `Some` if the circuit opens, with true if any sign of life will close it.
+    /// Returns `Some` if the circuit opens. The value is true if the rules for closing early apply.
     pub(super) fn exceeded_limit(&self) -> Option<bool> {
         let config = &self.config;
         if config
