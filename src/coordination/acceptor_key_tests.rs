@@ -17,7 +17,7 @@ enum Stage {
     Serving {
         promised: Option<Ballot>,
         released: Option<Ballot>,
-        candidate: Option<Ballot>,
+        candidate: Option<u64>,
         lease: Option<(Ballot, Duration)>,
     },
     Failed,
@@ -44,8 +44,8 @@ impl Acceptor {
                        }| Stage::Serving {
             promised,
             released,
-            // A candidate matters only while it is above the promise.
-            candidate: candidate.filter(|candidate| Some(*candidate) > promised),
+            // A candidate matters only until the promise is above it.
+            candidate: candidate.filter(|counter| promised.is_none_or(|it| it.counter <= *counter)),
             // Every handler first drops a lease that has ended.
             lease: lease
                 .filter(|lease| now < lease.until)

@@ -173,8 +173,8 @@ async fn missing_permission_fails_at_once() {
         let send = |_, _| pending::<std::io::Result<_>>();
         LeaderElection::among("invoices", ["a"], "a", folder, send).map(drop)
     };
-    let cases: [(&dyn Fn(&Path) -> _, _, _); 6] = [
-        (&in_folder, "invoices", 0o555),
+    let cases = [
+        (&in_folder as &dyn Fn(&Path) -> _, "invoices", 0o555),
         (&in_folder, "invoices/tokens.lock", 0o444),
         (&in_folder, "invoices/tokens", 0o200),
         (&among, "", 0o555),
