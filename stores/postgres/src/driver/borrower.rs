@@ -104,8 +104,8 @@ impl Borrower {
         check_out: impl Fn() -> BoxFuture<'static, Result<T, Error>>,
     ) -> Result<T, Error> {
         loop {
-            let mut checkout = CheckoutGuard(Some(Checkout::new(Arc::clone(self), check_out())));
-            if let Some(lent) = poll_fn(|cx| checkout.poll(cx)).await {
+            let mut guard = CheckoutGuard(Some(Checkout::new(Arc::clone(self), check_out())));
+            if let Some(lent) = poll_fn(|cx| guard.poll(cx)).await {
                 return lent;
             }
         }
