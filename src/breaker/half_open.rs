@@ -1,29 +1,25 @@
 //! The probes of a half-open circuit.
 //!
 //! # Invariants
-//! - P1: the probes in flight and the settled probes together never exceed `probes`, except after a
-//!   pause. A probe that has run for as long as the circuit was open no longer counts, so hung
-//!   probes do not block others. The textbook breaker has neither exception. A probe that was
-//!   ignored is outside this limit.
-//! - P2: a probe is settled once, by its result or by the end of its lease. A result after that is
-//!   late.
+//! - P1: the probes in flight and the finished probes together never exceed `probes`, except after
+//!   an idle time in an outage. A probe that has run for one open duration no longer counts, so
+//!   hung probes do not block others. The textbook breaker has neither exception. A probe whose
+//!   result was ignored does not count toward this limit.
+//! - P2: a probe is counted once, when its result arrives or when it reaches its time limit,
+//!   `probe_lease`. A result after that is late.
 //! - P3: no two probes have the same id, so a late result is never attributed to another probe.
-//! - P4: the half-open state ends with the success or failure that decides it, not later.
+//! - P4: the half-open period ends with the success or failure that decides it, not later.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::classify::{Failure, Outcome};
 use crate::time::{self, Instant};
 
 use super::config::BreakerConfig;
-use super::open_duration::small_part;
+use super::policy::old_keys::ProbeFailures;
+use super::policy::outage::one_percent;
 
 pub(super) const PROBES_MAX: u8 = 64;
-
-/// The time for which probes with old idempotency keys may keep other calls out. It is the default
-/// window, and spans the usual gaps between bursts of new requests.
-const STALE_PROBES: Duration = Duration::from_secs(10);
 
 /// Waits for `needed` successes among `allowed` probes.
 #[derive(Debug)]
@@ -34,21 +30,17 @@ pub(super) struct HalfOpen {
     allowed: u8,
     needed: u8,
     is_textbook: bool,
-    /// The age at which a running probe stops blocking others, and the age at which it fails.
-    hang_after: Duration,
-    pub(super) lease: Duration,
+    /// The age at which a running probe stops blocking others. It is the open duration without
+    /// jitter.
+    pub(super) hang_after: Duration,
+    /// The age at which a running probe counts as failed: `probe_lease`.
+    pub(super) time_limit: Duration,
     pub(super) successes: u8,
-    failures: u8,
-    /// The ignored probes with old idempotency keys. They become failures if another probe fails.
-    stale: u8,
-    /// The time from which the next probe is welcome. `None` means never, here and below.
-    due: Option<Instant>,
-    /// Every call is a probe until then.
-    unlimited_until: Option<Instant>,
-    /// The probes with a lower id had begun when a call last found no free slot.
-    id_at_rejection: u32,
-    /// The time since which probes with old idempotency keys have kept other calls out.
-    crowded_since: Option<Instant>,
+    pub(super) failures: ProbeFailures,
+    /// The time at which the next probe is due. `None` means never.
+    pub(super) next_probe_at: Option<Instant>,
+    /// Every call is admitted as a probe until this time. `None` means without an end.
+    pub(super) unlimited_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +50,7 @@ struct Probe {
     blocks_until: Option<Instant>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ProbeId(u32);
 
 /// The effect of a probe's result.
@@ -69,13 +61,17 @@ pub(super) enum ProbeResult {
     Undecided,
     Passed,
     Failed,
-    /// The lease had ended before the result arrived.
+    /// The result arrived too late to count, such as after the probe's time limit.
     Late,
 }
 
 impl HalfOpen {
-    /// Begins the state of a circuit that was open for `hang_after`, until `due`.
-    pub(super) fn new(config: &BreakerConfig, hang_after: Duration, due: Instant) -> Self {
+    /// Begins a half-open period. The open duration was `hang_after`, and ended at `next_probe_at`.
+    pub(super) fn new(
+        config: &BreakerConfig,
+        hang_after: Duration,
+        next_probe_at: Instant,
+    ) -> Self {
         Self {
             running: VecDeque::new(),
             next_id: 0,
@@ -83,93 +79,60 @@ impl HalfOpen {
             needed: *config.probe_successes,
             is_textbook: config.is_textbook(),
             hang_after,
-            lease: *config.probe_lease,
+            time_limit: *config.probe_lease,
             successes: 0,
-            failures: 0,
-            stale: 0,
-            due: Some(due),
-            unlimited_until: Some(due),
-            id_at_rejection: 0,
-            crowded_since: None,
+            failures: ProbeFailures::default(),
+            next_probe_at: Some(next_probe_at),
+            unlimited_until: Some(next_probe_at),
         }
     }
 
-    /// After a pause without calls, admits all calls for as long as the pause. The next call may be
-    /// the first of a burst, and the last failure is old evidence.
-    ///
-    /// A pause is longer than the open duration, and than `least`.
-    pub(super) fn make_up_for_pause(&mut self, least: Duration, now: Instant) {
-        let pause = now.saturating_duration_since(self.due.unwrap_or(now));
-        if pause > self.hang_after.max(least) {
-            let later = |(old, new): (Instant, Instant)| old.max(new);
-            self.unlimited_until = self.unlimited_until.zip(time::after(now, pause)).map(later);
-        }
-    }
-
-    /// Admits a call as a probe, or returns the time at which one is admitted, if known.
+    /// Admits a call as a probe. The error is the time at which a slot becomes free, if known.
     pub(super) fn admit(&mut self, now: Instant) -> Result<ProbeId, Option<Instant>> {
         self.would_admit(now)?;
-        // In a long hang the probes become rarer, so that a few hundred are in flight at most.
+        // The longer the oldest probe hangs, the rarer new probes become. So at most a few hundred
+        // are in flight.
         let oldest = self.age_of(0, now).unwrap_or_default();
         let blocks = if self.is_textbook {
-            self.lease
+            self.time_limit
         } else {
-            self.hang_after.max(small_part(oldest)).min(self.lease)
+            self.hang_after
+                .max(one_percent(oldest))
+                .min(self.time_limit)
         };
         let id = ProbeId(self.next_id);
         self.next_id = self.next_id.wrapping_add(1);
-        self.due = time::after(now, blocks);
+        self.next_probe_at = time::after(now, blocks);
         self.running.push_back(Probe {
             id,
             started: now,
-            blocks_until: self.due,
+            blocks_until: self.next_probe_at,
         });
         Ok(id)
     }
 
-    /// Returns whether a call would be admitted as a probe, and remembers a rejection.
+    /// Returns whether a call would be admitted as a probe, and records a rejection for the rule on
+    /// old idempotency keys.
     pub(super) fn would_admit(&mut self, now: Instant) -> Result<(), Option<Instant>> {
         let is_ahead = |until: &Option<Instant>| until.is_none_or(|until| now < until);
-        let settled = self.successes.saturating_add(self.failures);
-        let places = usize::from(self.allowed.saturating_sub(settled));
-        let newest = self.running.iter().rev().take(places);
+        let finished = self.successes.saturating_add(self.failures.count());
+        let slots = usize::from(self.allowed.saturating_sub(finished));
+        let newest = self.running.iter().rev().take(slots);
         let blocking = newest.map(|probe| probe.blocks_until).filter(is_ahead);
-        if is_ahead(&self.unlimited_until) || blocking.clone().count() < places {
+        if is_ahead(&self.unlimited_until) || blocking.clone().count() < slots {
             return Ok(());
         }
-        self.id_at_rejection = self.next_id;
+        self.failures.record_rejection(ProbeId(self.next_id));
         Err(blocking.fold(None, time::sooner))
     }
 
     /// Records the result of a probe.
-    pub(super) fn settle(&mut self, probe: ProbeId, success: bool) -> ProbeResult {
+    pub(super) fn record(&mut self, probe: ProbeId, success: bool) -> ProbeResult {
         if self.release(probe) {
             self.count(success)
         } else {
             ProbeResult::Late
         }
-    }
-
-    /// Records a probe that got the failure of an earlier call. Returns how it counts.
-    ///
-    /// Such a probe has not reached the handler, so it fails only together with another probe.
-    /// If it never failed, it could take the last slot that the failed probes have left.
-    pub(super) fn stale_outcome(&mut self, probe: ProbeId, now: Instant) -> Outcome {
-        if self.failures > 0 {
-            return Outcome::Failure(Failure::transient());
-        }
-        // A worker that sends its oldest keys first may never give the slot to a new request.
-        let has_kept_a_call_out = probe.0 < self.id_at_rejection;
-        if has_kept_a_call_out {
-            let since = *self.crowded_since.get_or_insert(now);
-            // An older probe may still fail.
-            let is_oldest = self.running.front().is_some_and(|it| it.id == probe);
-            if is_oldest && now.saturating_duration_since(since) >= STALE_PROBES {
-                return Outcome::Success;
-            }
-        }
-        self.stale = self.stale.saturating_add(1);
-        Outcome::Ignored
     }
 
     /// Ends a probe without a result. Returns true if it was still running.
@@ -181,16 +144,19 @@ impl HalfOpen {
         index.ok().map(|index| self.running.remove(index)).is_some()
     }
 
-    /// Counts probes as failed if their lease has ended. If this fails the half-open state, returns
-    /// the end of the last of these leases. The textbook breaker stops at the lease that decides.
+    /// Counts probes as failed if they have reached their time limit. If the half-open period
+    /// therefore fails, returns the time at which the last of them reached its limit. The textbook
+    /// breaker stops counting at the probe that fails the period.
     #[must_use]
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
-        let lease = self.lease;
-        let end = |probe: &Probe| time::after(probe.started, lease).filter(|end| *end <= now);
+        let time_limit = self.time_limit;
+        let end = |probe: &Probe| time::after(probe.started, time_limit).filter(|end| *end <= now);
         let mut count = self.running.partition_point(|probe| end(probe).is_some());
         if self.is_textbook {
-            let spare = self.spare().saturating_sub(self.failures);
-            count = count.min(usize::from(spare).saturating_add(1));
+            let allowed_failures = self
+                .allowed_failures()
+                .saturating_sub(self.failures.count());
+            count = count.min(usize::from(allowed_failures).saturating_add(1));
         }
         let last = self.running.drain(..count).next_back()?;
         let failed = (0..count).any(|_| self.count(false) == ProbeResult::Failed);
@@ -202,14 +168,19 @@ impl HalfOpen {
         self.running.len()
     }
 
-    /// Returns the age of the probe in flight that has `older` ones before it.
+    /// Returns the age of a probe in flight, by its position. The oldest probe is at position 0.
     pub(super) fn age_of(&self, older: usize, now: Instant) -> Option<Duration> {
         let probe = self.running.get(older)?;
         Some(now.saturating_duration_since(probe.started))
     }
 
+    /// Returns true if `probe` is the oldest probe in flight.
+    pub(super) fn is_oldest(&self, probe: ProbeId) -> bool {
+        self.running.front().is_some_and(|it| it.id == probe)
+    }
+
     /// Returns the number of probes that may fail.
-    const fn spare(&self) -> u8 {
+    const fn allowed_failures(&self) -> u8 {
         self.allowed.saturating_sub(self.needed)
     }
 
@@ -217,12 +188,11 @@ impl HalfOpen {
         if success {
             self.successes = self.successes.saturating_add(1);
         } else {
-            let stale = std::mem::take(&mut self.stale);
-            self.failures = self.failures.saturating_add(stale).saturating_add(1);
+            self.failures.record_failure();
         }
         if self.successes >= self.needed {
             ProbeResult::Passed
-        } else if self.failures > self.spare() {
+        } else if self.failures.count() > self.allowed_failures() {
             ProbeResult::Failed
         } else {
             ProbeResult::Undecided
@@ -236,14 +206,14 @@ mod tests {
 
     use super::*;
 
-    const LEASE: Duration = Duration::from_secs(30);
+    const TIME_LIMIT: Duration = Duration::from_secs(30);
 
-    fn half_open(probes: u8, needed: u8, hang_after: Duration, lease: Duration) -> HalfOpen {
+    fn half_open(probes: u8, needed: u8, hang_after: Duration, time_limit: Duration) -> HalfOpen {
         let config = BreakerConfig::default()
             .probes(probes)
             .probe_successes(needed);
         let long_ago = time::now() - Duration::from_secs(1);
-        HalfOpen::new(&config.probe_lease(lease), hang_after, long_ago)
+        HalfOpen::new(&config.probe_lease(time_limit), hang_after, long_ago)
     }
 
     fn admit(half_open: &mut HalfOpen, now: Instant) -> ProbeId {
@@ -253,22 +223,22 @@ mod tests {
     #[test]
     fn closes_with_the_last_required_success_p4() {
         let now = time::now();
-        let mut half_open = half_open(5, 3, Duration::MAX, LEASE);
+        let mut half_open = half_open(5, 3, Duration::MAX, TIME_LIMIT);
         let probes = [(); 5].map(|()| admit(&mut half_open, now));
-        assert_eq!(half_open.settle(probes[0], true), ProbeResult::Undecided);
-        assert_eq!(half_open.settle(probes[1], false), ProbeResult::Undecided);
-        assert_eq!(half_open.settle(probes[2], true), ProbeResult::Undecided);
-        assert_eq!(half_open.settle(probes[4], true), ProbeResult::Passed);
+        assert_eq!(half_open.record(probes[0], true), ProbeResult::Undecided);
+        assert_eq!(half_open.record(probes[1], false), ProbeResult::Undecided);
+        assert_eq!(half_open.record(probes[2], true), ProbeResult::Undecided);
+        assert_eq!(half_open.record(probes[4], true), ProbeResult::Passed);
     }
 
     #[test]
     fn fails_once_required_successes_are_impossible_p4() {
         let now = time::now();
         for (probes, needed, failures) in [(5, 3, 3), (1, 1, 1), (64, 64, 1), (64, 1, 64)] {
-            let mut half_open = half_open(probes, needed, Duration::MAX, LEASE);
+            let mut half_open = half_open(probes, needed, Duration::MAX, TIME_LIMIT);
             for nth in 1..=failures {
                 let probe = admit(&mut half_open, now);
-                let result = half_open.settle(probe, false);
+                let result = half_open.record(probe, false);
                 assert_eq!(
                     result == ProbeResult::Failed,
                     nth == failures,
@@ -279,36 +249,39 @@ mod tests {
     }
 
     #[test]
-    fn settled_and_running_probes_share_one_limit_p1() {
+    fn finished_and_running_probes_share_one_limit_p1() {
         let now = time::now();
-        let mut half_open = half_open(2, 2, Duration::MAX, LEASE);
+        let mut half_open = half_open(2, 2, Duration::MAX, TIME_LIMIT);
         let first = admit(&mut half_open, now);
-        assert_eq!(half_open.settle(first, true), ProbeResult::Undecided);
+        assert_eq!(half_open.record(first, true), ProbeResult::Undecided);
         admit(&mut half_open, now);
-        let lease_ends = time::after(now, LEASE);
-        assert_eq!(half_open.admit(now), Err(lease_ends));
+        let limit_ends = time::after(now, TIME_LIMIT);
+        assert_eq!(half_open.admit(now), Err(limit_ends));
     }
 
     #[test]
     fn released_probe_frees_its_slot_once_p3() {
         let now = time::now();
-        let mut half_open = half_open(1, 1, Duration::MAX, LEASE);
+        let mut half_open = half_open(1, 1, Duration::MAX, TIME_LIMIT);
         let first = admit(&mut half_open, now);
         assert!(half_open.release(first));
         let second = admit(&mut half_open, now);
-        assert_eq!(half_open.settle(second, true), ProbeResult::Passed);
+        assert_eq!(half_open.record(second, true), ProbeResult::Passed);
         assert!(!half_open.release(second));
     }
 
     #[test]
-    fn result_after_the_lease_is_late_p2() {
+    fn result_after_the_time_limit_is_late_p2() {
         let now = time::now();
-        let mut half_open = half_open(1, 1, Duration::MAX, LEASE);
+        let mut half_open = half_open(1, 1, Duration::MAX, TIME_LIMIT);
         let probe = admit(&mut half_open, now);
         let nano = Duration::from_nanos(1);
-        assert_eq!(half_open.expire(now + LEASE - nano), None);
-        assert_eq!(half_open.expire(now + LEASE + nano), Some(now + LEASE));
-        assert_eq!(half_open.settle(probe, true), ProbeResult::Late);
+        assert_eq!(half_open.expire(now + TIME_LIMIT - nano), None);
+        assert_eq!(
+            half_open.expire(now + TIME_LIMIT + nano),
+            Some(now + TIME_LIMIT)
+        );
+        assert_eq!(half_open.record(probe, true), ProbeResult::Late);
         assert!(!half_open.release(probe));
         assert_eq!(half_open.in_flight(), 0);
     }
@@ -317,21 +290,21 @@ mod tests {
     fn hung_probe_blocks_its_slot_for_limited_time_p1() {
         let now = time::now();
         let hang_after = Duration::from_secs(1);
-        let mut half_open = half_open(1, 1, hang_after, LEASE);
+        let mut half_open = half_open(1, 1, hang_after, TIME_LIMIT);
         let first = admit(&mut half_open, now);
         assert_eq!(half_open.admit(now), Err(Some(now + hang_after)));
         let second = admit(&mut half_open, now + hang_after);
         assert!(half_open.would_admit(now + hang_after).is_err());
         assert_ne!(first, second);
         assert_eq!(
-            half_open.settle(first, true),
+            half_open.record(first, true),
             ProbeResult::Passed,
             "a late success still counts"
         );
     }
 
     #[test]
-    fn probes_of_a_long_hang_become_rarer() {
+    fn probes_become_rarer_while_the_oldest_hangs() {
         let start = time::now();
         let mut now = start;
         let mut half_open = half_open(1, 1, Duration::from_millis(250), Duration::MAX);
@@ -343,13 +316,13 @@ mod tests {
     }
 
     #[test]
-    fn lease_of_max_duration_never_ends() {
+    fn probe_with_max_time_limit_never_expires() {
         let now = time::now();
         let mut half_open = half_open(1, 1, Duration::MAX, Duration::MAX);
         assert!(half_open.admit(now).is_ok());
         assert_eq!(half_open.admit(now), Err(None));
-        let ages = Duration::from_secs(10_000_000_000);
-        assert_eq!(half_open.expire(now + ages), None);
+        let far_future = Duration::from_secs(10_000_000_000);
+        assert_eq!(half_open.expire(now + far_future), None);
     }
 
     proptest! {
@@ -359,7 +332,7 @@ mod tests {
             steps in proptest::collection::vec((0_u8..5, any::<usize>()), 1..200),
         ) {
             let mut now = time::now();
-            let mut half_open = half_open(probes, needed, Duration::MAX, LEASE);
+            let mut half_open = half_open(probes, needed, Duration::MAX, TIME_LIMIT);
             let mut held = Vec::new();
             for (step, pick) in steps {
                 let taken = (!held.is_empty()).then(|| pick % held.len().max(1));
@@ -369,7 +342,7 @@ mod tests {
                         false
                     }
                     (2, Some(index)) => {
-                        let result = half_open.settle(held.swap_remove(index), pick % 2 == 0);
+                        let result = half_open.record(held.swap_remove(index), pick % 2 == 0);
                         matches!(result, ProbeResult::Passed | ProbeResult::Failed)
                     }
                     (3, Some(index)) => {
@@ -377,19 +350,21 @@ mod tests {
                         false
                     }
                     _ => {
-                        now += LEASE / 3;
+                        now += TIME_LIMIT / 3;
                         half_open.expire(now).is_some()
                     }
                 };
-                let settled = usize::from(half_open.successes) + usize::from(half_open.failures);
-                prop_assert!(half_open.in_flight() + settled <= usize::from(probes));
+                let finished = usize::from(half_open.successes)
+                    + usize::from(half_open.failures.count());
+                prop_assert!(half_open.in_flight() + finished <= usize::from(probes));
                 if decided {
                     return Ok(());
                 }
             }
-            // The remaining probes hang. The end of their leases must decide, or leave a free slot.
-            let over = half_open.expire(now + LEASE).is_some();
-            prop_assert!(over || half_open.would_admit(now + LEASE).is_ok());
+            // The remaining probes hang. At their time limit, the half-open period must fail or
+            // have a free slot.
+            let over = half_open.expire(now + TIME_LIMIT).is_some();
+            prop_assert!(over || half_open.would_admit(now + TIME_LIMIT).is_ok());
         }
     }
 }

@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
+use crate::failure_history::has_hung;
 use crate::time::{Instant, nanos};
-use crate::verdict::has_hung;
 
 use super::config::{BreakerConfig, Cancelled};
 
-/// The number of a period. It wraps after 2^32 periods.
+/// The number of a period, which lasts at least `slow_duration`. A call in flight is slow from the
+/// second period after the one in which it began. The number wraps after 2^32 periods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Period(u32);
 
@@ -68,45 +69,49 @@ impl InFlight {
     }
 }
 
-/// A call that is dropped at this age or later is taken for a long poll. A caller that expects a
-/// quick response leaves sooner.
+/// A call that is dropped at this age or later is assumed to be a long poll. A caller that expects
+/// a quick response leaves sooner.
 const LONG_POLL: Duration = Duration::from_secs(8);
-/// One part in this many of a stack's deadline may pass before the attempt starts.
-const DEADLINE_PARTS: u32 = 10;
+/// An attempt that has used its stack's deadline except for a tenth counts as timed out. That tenth
+/// may have passed before the attempt started.
+const DEADLINE_SLACK_DIVISOR: u32 = 10;
 
 /// Calls that end within this time were probably cancelled by one caller. Dropping a call takes
 /// microseconds, and the timers of one deadline may fire in two ticks of 1 ms.
-const TOGETHER: Duration = Duration::from_millis(2);
+const GROUP_INTERVAL: Duration = Duration::from_millis(2);
 
-/// After this many failures without a success, one impatient user no longer explains them.
-const DEPARTURES: u32 = 3;
+/// From a failure streak of this length, every cancelled call counts. One impatient user no longer
+/// explains the streak.
+const STREAK_TO_COUNT_ALL: u32 = 3;
 
-/// Counts calls that are cancelled together once, such as those of a page that its user leaves.
+/// Counts calls that are cancelled together as one failure, such as the calls of a web page that
+/// its user leaves.
 #[derive(Debug, Default)]
-pub(super) struct Departures {
+pub(super) struct CancelGroups {
     last_counted: Option<Instant>,
 }
 
-impl Departures {
-    /// Returns true if a call that was cancelled at this age, and is a failure, is new evidence.
-    /// `run` is the number of failures since the last success.
+impl CancelGroups {
+    /// Returns true if a cancelled call counts as a separate failure, and not as part of a group.
+    /// `streak` is the number of failures since the last success.
     pub(super) fn counts(
         &mut self,
         config: &BreakerConfig,
-        run: u32,
+        streak: u32,
         age: Duration,
         now: Instant,
     ) -> bool {
-        // A setting counts every call, and no page waits as long as a long poll.
+        // Calls are not grouped if the user has set `cancelled`. Nor are they if they are as old as
+        // a long poll, because no web page waits that long.
         if config.cancelled != Cancelled::Ignore || age >= LONG_POLL {
             return true;
         }
-        let is_apart = |last| now.saturating_duration_since(last) >= TOGETHER;
+        let is_apart = |last| now.saturating_duration_since(last) >= GROUP_INTERVAL;
         let counts = self.last_counted.is_none_or(is_apart);
         if counts {
             self.last_counted = Some(now);
         }
-        counts || run >= DEPARTURES
+        counts || streak >= STREAK_TO_COUNT_ALL
     }
 }
 
@@ -117,14 +122,16 @@ pub(super) enum Cancellation {
     Dropped,
     /// The caller's deadline passed before the response.
     Deadline,
-    /// The call had its response, but was not settled.
+    /// The call had its response, but its result was not recorded.
     Responded,
 }
 
 impl Cancellation {
-    /// Returns true if a call that ended at this age had all the time that its stack allows.
+    /// Returns true if a call that ended at this age has used up its stack's `total` deadline.
     pub(super) fn is_timeout(self, age: Duration, total: Duration) -> bool {
-        let missing = total.checked_div(DEADLINE_PARTS).unwrap_or_default();
+        let missing = total
+            .checked_div(DEADLINE_SLACK_DIVISOR)
+            .unwrap_or_default();
         self != Self::Responded && age >= total.saturating_sub(missing)
     }
 
@@ -167,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_balance_when_a_call_changes_thread() {
+    fn slow_count_sums_to_zero_if_call_ends_on_other_shard() {
         let (mut here, mut there) = (InFlight::default(), InFlight::default());
         let call = here.begin();
         for _ in 0..3 {

@@ -10,10 +10,10 @@ use crate::sync::{Lock, MutexGuard, Sharded};
 use crate::time::{self, Instant};
 
 use super::config::{BreakerConfig, CONSECUTIVE_MAX};
-use super::evidence::Activity;
 use super::hung_calls::{InFlight, Period};
 use super::opening::CallStats;
 use super::permit::{Permit, Role};
+use super::policy::outage::Activity;
 use super::state::{Epoch, Phase, Rejected};
 use super::window::{CountWindow, Counts, Sample, TimeWindow, Window};
 
@@ -75,7 +75,7 @@ impl Shards {
         }
     }
 
-    pub(super) fn preload(&self) {
+    pub(super) fn prefetch(&self) {
         std::hint::black_box((self.origin, self.by_thread.mine()));
     }
 
@@ -190,11 +190,12 @@ impl Shards {
         }
     }
 
-    /// Forgets the bad results before the `newest` call. A window by time forgets them by itself.
-    pub(super) fn forget_bad(&self, newest: Option<Sample>) {
+    /// Forgets the failed and slow calls before the `newest` call. A time-based window is not
+    /// changed, because its calls leave it anyway.
+    pub(super) fn forget_failed_and_slow(&self, newest: Option<Sample>) {
         let shard = self.by_thread.mine().lock();
         if let ShardWindow::Count(window) = &shard.window {
-            window.lock().forget_bad(newest);
+            window.lock().forget_failed_and_slow(newest);
         }
         let kept = newest.is_some_and(|sample| sample.failed);
         let count = &self.consecutive_failures;
@@ -233,7 +234,7 @@ impl Shards {
         u64::try_from(slow.fold(0, i64::saturating_add)).unwrap_or(0)
     }
 
-    /// Returns the calls since the last invocation.
+    /// Returns the counts of calls of all shards, and resets them.
     pub(super) fn take_activity(&self) -> Activity {
         let mut sum = Activity::default();
         for shard in self.by_thread.iter() {

@@ -6,18 +6,18 @@ use std::task::{Context, Poll};
 use tower::Service;
 
 use crate::classify::{ByError, Classify};
-use crate::context::{Ambient, CallContext, Caller, CallerKey, Deadline};
+use crate::context::{Ambient, CallContext, Caller, CallerKey, Deadline, RouteParts};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::layer::Admission;
 use crate::sync::{ShardedArc, ShardedRef};
-use crate::telemetry::{End, Metered as _, Tally};
+use crate::telemetry::{CallGuard, End, Metered as _};
 use crate::time;
 
 use super::layer::Shared;
-use super::lease::Lease;
-use super::permit::{Admitted, Permit, QueuePlace};
+use super::permit::{Admitted, Permit, QueueEntry};
 use super::policy::Wait;
 use super::semaphore::{AcquireResult, Arrival};
+use super::shared_permit::PermitCell;
 use super::shedder::Call;
 use super::{Hold, ResponseFuture, SharedPermit, UntilResponse};
 
@@ -40,7 +40,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
     crate::layer::accessors!();
 
     /// Not inlined, so that it writes the future straight into the memory of its caller. That saves
-    /// four layers about 20 ns (`benches/peers`).
+    /// about 20 ns in a stack of four layers (`benches/peers`).
     #[inline(never)]
     fn admit<Req>(&mut self, mut request: Req) -> Admission<S, Req, Admitted>
     where
@@ -48,66 +48,69 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         X: CallContext<Req>,
     {
         let _deadline = self.shared.stack_deadline.enter();
-        let mut tally = Tally::by(&*self.shared);
+        let mut call_guard = CallGuard::start(&*self.shared);
         let semaphore = &self.shared.semaphore;
         let adaptive = &self.shared.adaptive;
-        let was_trial = self.shared.trial.is_on();
-        if was_trial {
-            self.shared.trial.count_call();
+        let was_dry_run = self.shared.dry_run.is_on();
+        if was_dry_run {
+            self.shared.dry_run.count_call();
         }
-        // A verdict may come from the settings before or after a change.
-        let is_trial = || was_trial || self.shared.trial.is_on();
-        let key = self.take_key(was_trial);
+        // The settings can change during this call. A rejection is not enforced if a dry run was on
+        // before or after the check.
+        let is_dry_run = || was_dry_run || self.shared.dry_run.is_on();
+        let key = self.take_key(was_dry_run);
         let deadline = self.context.deadline(&request).unwrap_or(Deadline::NEVER);
         if let Err(rejection) = self.check(&request, deadline, key) {
-            if is_trial() {
-                self.shared.trial.count_rejection(rejection.kind(), key);
-                let tally = tally.hand_to(self.shared.hold());
-                return self.pass_without_permit(request, deadline, tally, None);
+            if is_dry_run() {
+                self.shared.dry_run.count_rejection(rejection.kind(), key);
+                let call_guard = call_guard.into_owned(self.shared.hold());
+                return self.pass_without_permit(request, deadline, call_guard, None);
             }
-            tally.end(End::Rejected(rejection.kind()));
+            call_guard.end(End::Rejected(rejection.kind()));
             return Admission::rejected(rejection);
         }
-        let lease = (key.is_some() || self.attaches).then(|| self.lease(&mut request, key));
+        let cell = (key.is_some() || self.attaches).then(|| self.new_cell(&mut request, key));
         let arrival = || Arrival {
             now: time::now(),
             priority: self.context.priority(&request).unwrap_or_default(),
         };
-        let method = || self.context.route_parts(&request)[2];
+        let method = || RouteParts::of(&self.context, &request).method;
         let may_upload = adaptive.is_on()
             && self.shared.shedder.is_server()
             && !matches!(method(), "GET" | "HEAD");
         match semaphore.acquire(arrival) {
             AcquireResult::Permit => {
-                let permit = Permit::new(tally.hand_to(self.shared.hold()), lease);
+                let permit = Permit::new(call_guard.into_owned(self.shared.hold()), cell);
                 let admitted = Admitted::new(permit, deadline, may_upload);
                 Admission::now(&mut self.inner, request, deadline, admitted)
             }
             AcquireResult::Queued(ticket, settings) => {
-                let place = QueuePlace::new(ticket, tally.hand_to(self.shared.hold()), lease);
-                adaptive.widen_if_stalled(semaphore);
+                let entry =
+                    QueueEntry::new(ticket, call_guard.into_owned(self.shared.hold()), cell);
+                adaptive.raise_if_stalled(semaphore);
                 let now = time::now();
                 let wait = Wait::for_permit(now, deadline, settings);
-                let turn = async move {
-                    let permit = place.wait(wait).await?;
+                let admitted = async move {
+                    let permit = entry.wait(wait).await?;
                     Ok(Admitted::new(permit, deadline, may_upload))
                 };
-                Admission::later(self.inner.clone(), request, now, deadline, turn)
+                Admission::later(self.inner.clone(), request, now, deadline, admitted)
             }
-            AcquireResult::Full { .. } if is_trial() => {
-                self.shared.trial.count_rejection(Kind::BulkheadFull, key);
-                let tally = tally.hand_to(self.shared.hold());
-                self.pass_without_permit(request, deadline, tally, lease)
+            AcquireResult::Full { .. } if is_dry_run() => {
+                self.shared.dry_run.count_rejection(Kind::BulkheadFull, key);
+                let call_guard = call_guard.into_owned(self.shared.hold());
+                self.pass_without_permit(request, deadline, call_guard, cell)
             }
             AcquireResult::Full { retry_hint } => {
-                adaptive.widen_if_stalled(semaphore);
-                let rejection = tally.reject(Kind::BulkheadFull, Executed::No);
+                adaptive.raise_if_stalled(semaphore);
+                let rejection = call_guard.reject(Kind::BulkheadFull, Executed::No);
                 Admission::rejected(rejection.with_retry_after(retry_hint))
             }
         }
     }
 
-    /// Decides whether a call may ask for a permit. If so, its key is counted.
+    /// Checks the deadline and the shedding rules. If the call passes, it counts toward its key's
+    /// limit.
     #[inline]
     fn check<Req>(
         &self,
@@ -136,9 +139,9 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         };
         shared
             .shedder
-            .check(&call, semaphore, shared.scope())
+            .check(&call, semaphore, shared.labels())
             .map_err(|(shed, retry_hint)| {
-                shared.adaptive.widen_if_stalled(semaphore);
+                shared.adaptive.raise_if_stalled(semaphore);
                 shared
                     .calls()
                     .rejection(shed.kind(), Executed::No)
@@ -147,46 +150,46 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
             })
     }
 
-    /// Returns the key that the call counts against. A rate limit in trial must not start the
-    /// default limit for each key, which would reject calls.
+    /// Returns the key that the call counts against. The key of a rate limit in a dry run must not
+    /// turn on the default `key_concurrency`, which would reject calls.
     #[inline]
-    fn take_key(&self, is_trial: bool) -> Option<CallerKey> {
+    fn take_key(&self, is_dry_run: bool) -> Option<CallerKey> {
         let caller = Caller::take()?;
-        let applies = !caller.is_trial || is_trial || self.shared.shedder.has_key_concurrency();
+        let applies = !caller.is_dry_run || is_dry_run || self.shared.shedder.has_key_concurrency();
         applies.then_some(caller.key)
     }
 
-    /// Creates the lease of a call, and attaches it to the request if the layer does that.
+    /// Creates the permit cell of a call. Attaches it to the request if `attach` is on.
     #[inline]
-    fn lease<Req>(&self, request: &mut Req, key: Option<CallerKey>) -> Arc<Lease>
+    fn new_cell<Req>(&self, request: &mut Req, key: Option<CallerKey>) -> Arc<PermitCell>
     where
         X: CallContext<Req>,
     {
-        let lease = Lease::new(self.shared.hold(), key);
+        let cell = PermitCell::new(self.shared.hold(), key);
         if self.attaches {
             self.context
-                .attach_value(request, SharedPermit(Arc::clone(&lease)));
+                .attach_value(request, SharedPermit(Arc::clone(&cell)));
         }
-        lease
+        cell
     }
 
-    /// Runs a call that a trial would have rejected. Like a rejected call, it has no permit and
-    /// does not count for its key. Its handler still finds a [`SharedPermit`].
+    /// Runs a call that passes only because of a dry run. Like a rejected call, it has no permit
+    /// and does not count for its key. Its handler still finds a [`SharedPermit`].
     #[cold]
     fn pass_without_permit<Req>(
         &mut self,
         mut request: Req,
         deadline: Deadline,
-        tally: Tally<Shared, ShardedRef<Shared>>,
-        lease: Option<Arc<Lease>>,
+        call_guard: CallGuard<Shared, ShardedRef<Shared>>,
+        cell: Option<Arc<PermitCell>>,
     ) -> Admission<S, Req, Admitted>
     where
         S: Service<Req, Error: StackError> + Clone,
         X: CallContext<Req>,
     {
-        let lease = lease.unwrap_or_else(|| self.lease(&mut request, None));
-        lease.release_key();
-        let admitted = Admitted::new(Permit::empty(tally, lease), deadline, false);
+        let cell = cell.unwrap_or_else(|| self.new_cell(&mut request, None));
+        cell.release_key();
+        let admitted = Admitted::new(Permit::for_dry_run(call_guard, cell), deadline, false);
         Admission::now(&mut self.inner, request, deadline, admitted)
     }
 }

@@ -10,14 +10,14 @@ pub(crate) trait BodyListener: Send + Sync {
     fn correct(&self, attempt: (u32, u32), failed: bool);
 }
 
-/// An extension of a response whose head was a success. The first layer that follows the body
-/// takes it, so the balancer needs no body type of its own.
+/// An extension of a response whose headers were classified as a success. The first layer that
+/// wraps the body takes it, so the balancer needs no body type of its own.
 pub struct BodyReport {
     listener: AssertUnwindSafe<Arc<dyn BodyListener>>,
     attempt: (u32, u32),
     /// The balancer counts the strong references as the open streams of the endpoint.
     streams: Weak<()>,
-    held: Option<Arc<()>>,
+    open_stream: Option<Arc<()>>,
 }
 
 impl BodyReport {
@@ -30,14 +30,14 @@ impl BodyReport {
             listener: AssertUnwindSafe(listener),
             attempt,
             streams,
-            held: None,
+            open_stream: None,
         }
     }
 
-    /// Counts the body as load until this is dropped. A report that stays in a response is no load,
-    /// because a head may be kept for ever.
-    pub(crate) fn followed(mut self) -> Self {
-        self.held = self.streams.upgrade();
+    /// Counts the body as load until this is dropped. A report that stays in a response is not
+    /// counted, because the response's headers may be kept indefinitely.
+    pub(crate) fn count_as_load(mut self) -> Self {
+        self.open_stream = self.streams.upgrade();
         self
     }
 

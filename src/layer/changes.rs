@@ -5,7 +5,7 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use crate::telemetry::{Scope, event};
+use crate::telemetry::{Labels, event};
 
 /// The indentation of a struct's own fields in the text of `{:#?}`.
 const INDENT: &str = "    ";
@@ -17,10 +17,10 @@ struct Setting {
 }
 
 /// Logs the settings that differ between two configs of a layer.
-pub(crate) fn log_change<C: Debug>(scope: &Scope, old: &C, new: &C) {
+pub(crate) fn log_change<C: Debug>(labels: &Labels, old: &C, new: &C) {
     let changes = describe(old, new);
     event(
-        scope,
+        labels,
         "the layer was reconfigured",
         format_args!("{changes}"),
     );
@@ -61,7 +61,8 @@ fn settings(config: &dyn Debug) -> Vec<Setting> {
     settings
 }
 
-/// Removes the traces of line breaks from a value, and the words that only Rust needs.
+/// Makes the `{:#?}` text of a value readable on one line. Removes trailing commas and `Some`, and
+/// writes `None` and `Duration::MAX` as words.
 fn plain(value: &str) -> String {
     let value = value
         .trim_end_matches(',')

@@ -11,7 +11,7 @@ pub(super) struct CallSettings {
     pub(super) nested: Nested,
     pub(super) max_elapsed: Duration,
     pub(super) is_enabled: bool,
-    pub(super) is_job: bool,
+    pub(super) is_batch: bool,
 }
 
 impl CallSettings {
@@ -22,11 +22,11 @@ impl CallSettings {
             nested: config.nested,
             max_elapsed: config.max_elapsed,
             is_enabled: config.enabled,
-            is_job: *config.max_waiting > 0,
+            is_batch: *config.max_waiting > 0,
         }
     }
 
-    /// Returns the settings that have this [`summary`](Self::summary).
+    /// Restores the settings from their [`summary`](Self::summary).
     #[inline]
     pub(super) fn of_summary(attempts: NonZeroU64) -> Self {
         Self {
@@ -34,11 +34,12 @@ impl CallSettings {
             nested: Nested::PassThrough,
             max_elapsed: Duration::MAX,
             is_enabled: true,
-            is_job: false,
+            is_batch: false,
         }
     }
 
-    /// Returns the number of attempts, if the other settings have their defaults.
+    /// Returns the settings as one number, which a call can read with one atomic load. That number
+    /// is `attempts`. Returns `None` unless the other fields have their defaults.
     pub(super) fn summary(&self) -> Option<NonZeroU64> {
         NonZeroU64::new(self.attempts.into()).filter(|it| Self::of_summary(*it) == *self)
     }
@@ -56,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn other_settings_than_attempts_have_no_summary() {
+    fn disabled_layer_has_no_summary() {
         let disabled = CallSettings::of(&RetryConfig::default().enabled(false));
         assert_eq!(disabled.summary(), None);
     }

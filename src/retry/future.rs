@@ -10,10 +10,10 @@ use tower::Service;
 use crate::classify::Classify;
 use crate::context::CallContext;
 use crate::error::{Rejection, StackError};
-use crate::layer::Cutoff;
+use crate::layer::DeadlineTimer;
 use crate::replay::Replay;
 use crate::sync::ServiceRef;
-use crate::telemetry::{End, Tally};
+use crate::telemetry::{CallGuard, End};
 
 use super::layer::Shared;
 use super::retrier::{AttemptResult, Retrier, Wait};
@@ -46,18 +46,19 @@ enum State<F, T, S, Req, K, R, X> {
     Rejected(Option<Rejection>),
 }
 
-/// A call that an outer layer retries. `inner` comes first, so that it is dropped before the call
-/// is counted.
+/// A call that is only forwarded, because this layer is disabled or an outer layer retries it.
+/// `inner` comes first, so that it is dropped before the call is counted.
 #[pin_project]
 struct Forwarded<F, S, K> {
     #[pin]
     inner: F,
     classify: K,
-    tally: Tally<Shared<S>, ServiceRef<Shared<S>>>,
-    cutoff: Cutoff,
+    call_guard: CallGuard<Shared<S>, ServiceRef<Shared<S>>>,
+    deadline_timer: DeadlineTimer,
 }
 
-/// `stage` comes first, so that the attempt is dropped before the call is counted.
+/// A call that this layer may retry. `stage` comes first, so that the attempt is dropped before the
+/// call is counted.
 #[pin_project]
 struct Call<F, T, S, Req, K, R, X> {
     #[pin]
@@ -85,15 +86,15 @@ impl<S: Service<Req>, Req, K, R, X> ResponseFuture<S, Req, K, R, X> {
     pub(super) const fn forwarded(
         inner: S::Future,
         classify: K,
-        tally: Tally<Shared<S>, ServiceRef<Shared<S>>>,
-        cutoff: Cutoff,
+        call_guard: CallGuard<Shared<S>, ServiceRef<Shared<S>>>,
+        deadline_timer: DeadlineTimer,
     ) -> Self {
         Self {
             state: State::Forwarded(Forwarded {
                 inner,
                 classify,
-                tally,
-                cutoff,
+                call_guard,
+                deadline_timer,
             }),
         }
     }
@@ -128,10 +129,10 @@ where
                 let this = forwarded.project();
                 let result = match this.inner.poll(cx) {
                     Poll::Ready(result) => result,
-                    Poll::Pending => Err(ready!(this.cutoff.poll(cx))),
+                    Poll::Pending => Err(ready!(this.deadline_timer.poll(cx))),
                 };
                 let outcome = this.classify.classify(result.as_ref());
-                this.tally.end(End::classified(&result, outcome));
+                this.call_guard.end(End::classified(&result, outcome));
                 Poll::Ready(result)
             }
             StateProjection::Rejected(rejection) => {
@@ -164,7 +165,7 @@ where
                     let Some(timer) = retrier.on_result(outcome, &mut result) else {
                         retrier.guard.close(End::classified(&result, outcome));
                         return Poll::Ready(
-                            result.map_err(|error| retrier.complete_rejection(error)),
+                            result.map_err(|error| retrier.add_earlier_attempts(error)),
                         );
                     };
                     // This drops the attempt before the wait starts.
@@ -174,7 +175,7 @@ where
                     Ok(attempt) => stage.set(Stage::Attempt(attempt)),
                     Err(result) => {
                         return Poll::Ready(
-                            result.map_err(|error| retrier.complete_rejection(error)),
+                            result.map_err(|error| retrier.add_earlier_attempts(error)),
                         );
                     }
                 },

@@ -9,17 +9,17 @@ use tower::Layer;
 use crate::classify::{ByError, Declined, Failure};
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::layer::{Figures, StackDeadline, Steer, Validate, handle};
+use crate::layer::{LayerControl, LayerStats, StackDeadline, Validate, handle};
 use crate::sync::{Lock, ServiceArc, Settings, Summary, Toggle};
-use crate::telemetry::{Calls, Metered, Scope};
+use crate::telemetry::{Calls, Labels, Metered};
 use crate::time::Instant;
 use crate::value::{Name, Rng};
 
+use super::allow_lists::AllowLists;
+use super::batch::BatchState;
 use super::call_settings::CallSettings;
 use super::counters::RetryCounters;
-use super::job::Waiters;
-use super::lists::RetryLists;
-use super::watch::Watcher;
+use super::event::RetryCallback;
 use super::{
     Budget, ByClone, Resend, Retry, RetryConfig, RetryEvent, RetrySnapshot, Stop, WindowedBudget,
 };
@@ -36,8 +36,8 @@ pub struct RetryLayer<K = ByError, R = ByClone, X = Ambient> {
     pub(crate) budget: Arc<dyn Budget>,
     is_budget_set: bool,
     pub(crate) rng: Rng,
-    watcher: Option<Watcher>,
-    pub(crate) lists: RetryLists,
+    on_retry: Option<RetryCallback>,
+    pub(crate) lists: AllowLists,
     pub(crate) classify: K,
     pub(crate) replay: R,
     pub(crate) context: X,
@@ -53,8 +53,8 @@ pub(super) struct Shared<S> {
     pub(super) budget: Arc<dyn Budget>,
     is_budget_set: bool,
     pub(super) rng: Rng,
-    pub(super) watcher: Option<Watcher>,
-    pub(super) lists: RetryLists,
+    pub(super) on_retry: Option<RetryCallback>,
+    pub(super) lists: AllowLists,
     spare: Lock<S>,
 }
 
@@ -92,7 +92,8 @@ impl<S> Shared<S> {
         }
     }
 
-    /// Returns false for the default budget, which does not limit jobs.
+    /// Returns true if the user has set a budget, or changed a `budget_` setting. Only such a
+    /// budget applies in batch mode.
     pub(super) fn is_budget_set(&self) -> bool {
         self.is_budget_set || self.settings().get().changed_budget_setting().is_some()
     }
@@ -101,8 +102,8 @@ impl<S> Shared<S> {
         self.handle.stack_deadline()
     }
 
-    pub(super) fn waiters(&self) -> &Waiters {
-        &self.handle.shared.waiters
+    pub(super) fn batch_state(&self) -> &BatchState {
+        &self.handle.shared.batch_state
     }
 }
 
@@ -128,8 +129,8 @@ impl RetryLayer {
             stack_deadline: StackDeadline::default(),
             summary: Summary::new(CallSettings::of(&config).summary()),
             settings: Settings::new(config),
-            counters: RetryCounters::new(Scope::new("retry", name.into())),
-            waiters: Waiters::new(),
+            counters: RetryCounters::new(Labels::new("retry", name.into())),
+            batch_state: BatchState::new(),
             has_quota: Toggle::new(false),
         });
         Ok(Self {
@@ -137,8 +138,8 @@ impl RetryLayer {
             budget,
             is_budget_set: false,
             rng: Rng::thread(),
-            watcher: None,
-            lists: RetryLists::default(),
+            on_retry: None,
+            lists: AllowLists::default(),
             classify: ByError,
             replay: ByClone,
             context: Ambient,
@@ -163,7 +164,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
             budget: self.budget,
             is_budget_set: self.is_budget_set,
             rng: self.rng,
-            watcher: self.watcher,
+            on_retry: self.on_retry,
             lists: self.lists,
             classify: change(self.classify),
             replay: self.replay,
@@ -179,7 +180,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
             budget: self.budget,
             is_budget_set: self.is_budget_set,
             rng: self.rng,
-            watcher: self.watcher,
+            on_retry: self.on_retry,
             lists: self.lists,
             classify: self.classify,
             replay,
@@ -196,7 +197,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
             budget: self.budget,
             is_budget_set: self.is_budget_set,
             rng: self.rng,
-            watcher: self.watcher,
+            on_retry: self.on_retry,
             lists: self.lists,
             classify: self.classify,
             replay: self.replay,
@@ -216,7 +217,7 @@ impl<K, R, X> RetryLayer<K, R, X> {
         self
     }
 
-    /// Calls `watch` for each retry, before its wait. It runs in the call's task, so it must be
+    /// Calls `callback` for each retry, before its wait. It runs in the call's task, so it must be
     /// quick. A retry is still not sent if the call is dropped or runs out of time during the wait.
     ///
     /// ```
@@ -227,8 +228,8 @@ impl<K, R, X> RetryLayer<K, R, X> {
     /// # Ok::<(), mainstay::ConfigError>(())
     /// ```
     #[must_use]
-    pub fn on_retry(mut self, watch: impl Fn(&RetryEvent<'_>) + Send + Sync + 'static) -> Self {
-        self.watcher = Some(Watcher(Arc::new(watch)));
+    pub fn on_retry(mut self, callback: impl Fn(&RetryEvent<'_>) + Send + Sync + 'static) -> Self {
+        self.on_retry = Some(RetryCallback(Arc::new(callback)));
         self
     }
 
@@ -255,7 +256,7 @@ impl<S: Clone, K: Clone, R: Clone, X: Clone> Layer<S> for RetryLayer<K, R, X> {
             budget: Arc::clone(&self.budget),
             is_budget_set: self.is_budget_set,
             rng: self.rng.clone(),
-            watcher: self.watcher.clone(),
+            on_retry: self.on_retry.clone(),
             lists: self.lists.clone(),
             spare: Lock::new(inner.clone()),
         };
@@ -274,7 +275,7 @@ handle! {
     pub struct RetryHandle(Arc<LayerState>);
 
     /// Replaces the settings. Running calls keep `attempts`, `max_elapsed` and `nested`, and
-    /// whether they belong to a job. The other settings apply to them from their next failure.
+    /// whether they are in batch mode. The other settings apply to them from their next failure.
     pub fn reconfigure(RetryConfig);
 }
 
@@ -283,9 +284,10 @@ struct LayerState {
     settings: Settings<RetryConfig>,
     summary: Summary,
     counters: RetryCounters,
-    waiters: Waiters,
+    batch_state: BatchState,
     has_quota: Toggle,
-    /// The budget that follows the settings. It is gone if [`RetryLayer::budget`] has replaced it.
+    /// The budget that the `budget_` settings configure. It is dropped if [`RetryLayer::budget`]
+    /// has replaced it.
     budget: Weak<WindowedBudget>,
     has_own_budget: Toggle,
     stack_deadline: StackDeadline,
@@ -307,13 +309,13 @@ impl RetryHandle {
     }
 }
 
-impl Steer for RetryHandle {
+impl LayerControl for RetryHandle {
     type Config = RetryConfig;
 
     const VALIDATE: Validate<RetryConfig> = RetryConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.counters.calls().scope()
+    fn labels(&self) -> &Labels {
+        self.shared.counters.calls().labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -346,8 +348,9 @@ impl Steer for RetryHandle {
             .change(summary, || shared.settings.set(config));
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
-        // The window of the default budget is shorter than the idle time.
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
+        // The window of the default budget is shorter than the idle time, so an idle layer has no
+        // state to keep.
         true
     }
 
@@ -355,18 +358,18 @@ impl Steer for RetryHandle {
         false
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         let snapshot = self.snapshot();
         let (retries, denied) = (snapshot.further_attempts(), snapshot.stops(Stop::Budget));
         let mut stops = BTreeMap::from(Stop::ALL.map(|stop| (stop.label(), snapshot.stops(stop))));
         stops.retain(|_, calls| *calls > 0);
-        let figures = Figures::new("retries", retries)
+        let stats = LayerStats::new("retries", retries)
             .note(denied > 0, format!(" ({denied} denied by the budget)"));
-        Some(figures.value("retries", retries).value("stops", stops))
+        Some(stats.value("retries", retries).value("stops", stops))
     }
 
-    fn preload(&self) {
-        self.shared.counters.calls().preload();
+    fn prefetch(&self) {
+        self.shared.counters.calls().prefetch();
     }
 
     fn shareable(&self) -> Option<&Settings<RetryConfig>> {

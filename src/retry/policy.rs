@@ -6,8 +6,8 @@
 //! - I3: a request that is not safe to run twice is retried only if it did not run.
 //! - I4: no retry is sent earlier than the service asked for. Callers that were asked to wait do
 //!   not all return at once.
-//! - I5: no wait for a retry starts that would end at or after the deadline or `max_elapsed`, or
-//!   that never ends. No retry is sent at or after these instants.
+//! - I5: a wait for a retry starts only if it ends, and ends before the deadline and `max_elapsed`.
+//!   No retry is sent at or after these instants.
 //! - I6: each call records whether an attempt before the last one may have run.
 
 use std::time::Duration;
@@ -53,12 +53,12 @@ pub(super) struct RetryState {
     /// The last backoff, and the number of backoffs since the service last asked for a wait.
     delay: Duration,
     backoffs: u32,
-    /// True if the backoff also grows while the service asks for waits.
-    pub(super) competes: bool,
+    /// True in batch mode, where the backoff also grows while the service asks for waits.
+    pub(super) is_batch: bool,
 }
 
 /// The wait before a retry.
-struct Wait {
+struct PlannedWait {
     at: Instant,
     delay: Duration,
     backoffs: u32,
@@ -74,7 +74,7 @@ impl RetryState {
             may_have_run: false,
             delay: Duration::ZERO,
             backoffs: 0,
-            competes: false,
+            is_batch: false,
         }
     }
 
@@ -92,7 +92,7 @@ impl RetryState {
     }
 
     /// Chooses a retry or the end of the call, after an attempt failed at `now`.
-    pub(super) fn fail(
+    pub(super) fn decide(
         &mut self,
         config: &RetryConfig,
         failure: Failure,
@@ -102,7 +102,7 @@ impl RetryState {
     ) -> RetryDecision {
         let wait = self
             .check_retryable(failure, safety)
-            .and_then(|()| self.wait(config, failure, now, rng));
+            .and_then(|()| self.plan_wait(config, failure, now, rng));
         match wait {
             Ok(wait) => {
                 self.attempt = self.attempt.next(failure);
@@ -116,7 +116,7 @@ impl RetryState {
     }
 
     /// Returns the instant from which no attempt may be sent.
-    pub(super) fn end(&self) -> Option<Instant> {
+    pub(super) fn time_limit(&self) -> Option<Instant> {
         time::sooner(self.deadline.instant(), self.gives_up_at)
     }
 
@@ -133,40 +133,51 @@ impl RetryState {
         }
     }
 
-    fn wait(
+    fn plan_wait(
         &self,
         config: &RetryConfig,
         failure: Failure,
         now: Instant,
         rng: &Rng,
-    ) -> Result<Wait, Stop> {
-        if let Pushback::After(asked) = failure.requested_pushback() {
-            if asked > *config.max_delay {
+    ) -> Result<PlannedWait, Stop> {
+        if let Pushback::After(requested) = failure.requested_pushback() {
+            if requested > *config.max_delay {
                 return Err(Stop::Pushback);
             }
-            let least = self.end_of_wait(asked, now)?;
-            // The workers of a job compete for what the service allows, so their spread must grow.
-            let (spread, backoffs) = if self.competes {
-                let spread = backoff::draw(config, self.backoffs, true, self.delay, rng);
-                (spread, self.backoffs.saturating_add(1))
-            } else {
-                (backoff::spread(config, asked, rng), 0)
-            };
-            let at = self.end_of_wait(asked.saturating_add(spread), now);
-            return Ok(Wait {
-                // If the spread would miss the deadline, retry as early as the service allows.
-                at: at.unwrap_or(least),
+            let earliest = self.end_of_wait(requested, now)?;
+            let (jitter, backoffs) = self.jitter_after_pushback(config, requested, rng);
+            let at = self.end_of_wait(requested.saturating_add(jitter), now);
+            return Ok(PlannedWait {
+                // If the jitter would miss the deadline, retry as early as the service allows.
+                at: at.unwrap_or(earliest),
                 delay: Duration::ZERO,
                 backoffs,
             });
         }
         let is_overload = failure.is_overload();
-        let delay = backoff::draw(config, self.backoffs, is_overload, self.delay, rng);
-        Ok(Wait {
+        let delay = backoff::with_jitter(config, self.backoffs, is_overload, self.delay, rng);
+        Ok(PlannedWait {
             at: self.end_of_wait(delay, now)?,
             delay,
             backoffs: self.backoffs.saturating_add(1),
         })
+    }
+
+    /// Returns the random time to add to the `requested` wait, and the new value of `backoffs`.
+    fn jitter_after_pushback(
+        &self,
+        config: &RetryConfig,
+        requested: Duration,
+        rng: &Rng,
+    ) -> (Duration, u32) {
+        // In batch mode, all workers get the same `Retry-After`, so the jitter grows with each
+        // retry to separate them.
+        if self.is_batch {
+            let jitter = backoff::with_jitter(config, self.backoffs, true, self.delay, rng);
+            (jitter, self.backoffs.saturating_add(1))
+        } else {
+            (backoff::pushback_jitter(config, requested, rng), 0)
+        }
     }
 
     pub(super) fn end_of_wait(&self, wait: Duration, now: Instant) -> Result<Instant, Stop> {
@@ -193,9 +204,9 @@ impl RetryState {
         }
     }
 
-    /// Returns how long to wait for readiness, starting at `now`. `None` means no limit.
+    /// Returns the end of a wait for readiness that starts at `now`. `None` means no limit.
     pub(super) fn ready_by(&self, ready_max: Duration, now: Instant) -> Option<Instant> {
-        time::sooner(time::after(now, ready_max), self.end())
+        time::sooner(time::after(now, ready_max), self.time_limit())
     }
 }
 

@@ -7,7 +7,7 @@ use crate::breaker::BreakerHandle;
 use crate::error::ConfigError;
 use crate::layer::Phase;
 use crate::sync::Lock;
-use crate::telemetry::{Scope, warning};
+use crate::telemetry::{Labels, warning};
 use crate::value::Name;
 
 use super::changes::Changes;
@@ -217,11 +217,11 @@ impl StackHandle {
                 .filter(|layer_id| layer_id.kind == wanted.kind)
                 .collect();
             let own = layer_ids.last().map_or(wanted, |last| wanted.min(*last));
-            let later_ids = layer_ids
+            let following = layer_ids
                 .into_iter()
                 .filter(|layer_id| shares_tables && *layer_id > own);
             assigned.extend(
-                later_ids
+                following
                     .chain([own])
                     .map(|layer_id| (layer_id, config.clone())),
             );
@@ -281,8 +281,8 @@ impl StackHandle {
                 continue;
             }
             if let Some(why) = defaults::ineffective_setting_warning(&new) {
-                let scope = Scope::new(part.kind(), self.name.clone());
-                warning(&scope, "a setting has no effect", format_args!("{why}"));
+                let labels = Labels::new(part.kind(), self.name.clone());
+                warning(&labels, "a setting has no effect", format_args!("{why}"));
             }
             if !new.is_same(&part.config()) {
                 let result = part.set(new, phase);
@@ -324,7 +324,7 @@ impl StackHandle {
 
 pub(super) fn warn_of_replaced(kind: &'static str, stack: &Name) {
     warning(
-        &Scope::new(kind, stack.clone()),
+        &Labels::new(kind, stack.clone()),
         "a setting has no effect",
         format_args!("its layer was replaced; give the setting to the new layer"),
     );

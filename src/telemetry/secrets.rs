@@ -12,24 +12,25 @@ pub(crate) enum Paths {
 /// Removes the user, the password, the query and the fragment of each URL.
 pub(crate) fn without_url_secrets(text: &str, paths: Paths) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let mut pieces = text.split("://");
-    let mut public = words(pieces.next().unwrap_or_default().split(' '));
-    for piece in pieces {
+    let mut segments = text.split("://");
+    let mut public = words(segments.next().unwrap_or_default().split(' '));
+    for segment in segments {
         // A URL inside a query or a password is a part of that secret.
         let is_inside_secret = public.ends_with('…');
-        let piece: Vec<_> = piece.split(' ').collect();
-        let (url, length) = url(&piece, is_inside_secret, paths);
+        let segment: Vec<_> = segment.split(' ').collect();
+        let (url, length) = url(&segment, is_inside_secret, paths);
         if !is_inside_secret {
             public = public + "://" + &url;
         }
-        if let Some(rest @ [_, ..]) = piece.get(length..) {
+        if let Some(rest @ [_, ..]) = segment.get(length..) {
             public = public + " " + &words(rest.iter().copied());
         }
     }
     public
 }
 
-/// Returns the public part of a URL that starts after its scheme, and its number of words.
+/// Returns the part of a URL that is safe to show, and the number of words that the URL spans.
+/// `words` starts after the URL's scheme.
 fn url(words: &[&str], is_inside_secret: bool, paths: Paths) -> (String, usize) {
     let first = words.first().copied().unwrap_or_default();
     let (user, host) = first.rsplit_once('@').unwrap_or(("", first));
@@ -113,8 +114,8 @@ fn words<'a>(words: impl Iterator<Item = &'a str>) -> String {
 /// assert_eq!(without_secrets(error), "no response from https://chat.example/…");
 /// ```
 pub fn without_secrets(error: impl Display) -> String {
-    // Fields first: with `password=a@b`, the name of the field would pass for the user of a URL.
-    // JSON may escape the slashes of a URL.
+    // Fields first: with `password=a@b`, the name of the field would be mistaken for the user of a
+    // URL. JSON may escape the slashes of a URL.
     let text = first_words(&error.to_string()).replace("\\/", "/");
     let is_name = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-');
     let (mut public, mut rest) = (String::new(), text.as_str());
@@ -136,13 +137,14 @@ pub fn without_secrets(error: impl Display) -> String {
 /// Returns the whole words in the first 4 KiB. The work on a word grows with the square of its
 /// length, and an error can quote a response.
 fn first_words(text: &str) -> String {
-    let mut room = Some(4096_usize);
+    let mut bytes_left = Some(4096_usize);
     let fits = |word: &&str| {
-        room = room.and_then(|room| room.checked_sub(word.len().saturating_add(1)));
-        room.is_some()
+        bytes_left =
+            bytes_left.and_then(|bytes_left| bytes_left.checked_sub(word.len().saturating_add(1)));
+        bytes_left.is_some()
     };
     let mut words: Vec<_> = text.split_whitespace().take_while(fits).collect();
-    words.extend(room.is_none().then_some("…"));
+    words.extend(bytes_left.is_none().then_some("…"));
     words.join(" ")
 }
 

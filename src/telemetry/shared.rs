@@ -1,5 +1,5 @@
-//! Lets the layers of a family share their series, so that the stacks of many hosts fit into the
-//! processor's caches.
+//! Lets layers with the same `name` label (see `Name::in_family`) share their series, so that the
+//! stacks of many hosts fit into the processor's caches.
 
 use std::any::Any;
 use std::collections::HashMap;
@@ -36,13 +36,13 @@ pub(super) fn share<T: Any + Send + Sync>(family: Family, key: &Key, new: Arc<T>
         let new: Weak<T> = Arc::downgrade(&new);
         series.insert(key.clone(), new);
     }
-    // The end of a series takes the lock.
+    // Dropping a series takes this lock, so release it first.
     drop(families);
     known.and_then(|known| known.downcast().ok()).unwrap_or(new)
 }
 
-/// Forgets a series that has no user left.
-pub(super) fn forget(family: Family, key: &Key) {
+/// Removes a series that no layer uses any more.
+pub(super) fn unregister(family: Family, key: &Key) {
     let mut families = families();
     let Some(families) = families.as_mut() else {
         return;
@@ -64,13 +64,13 @@ pub(super) fn forget(family: Family, key: &Key) {
 
 #[cfg(test)]
 mod tests {
-    use crate::telemetry::Scope;
+    use crate::telemetry::Labels;
     use crate::value::Name;
 
     use super::*;
 
-    fn scope(name: &Name) -> Scope {
-        Scope::new("test", name.clone())
+    fn labels(name: &Name) -> Labels {
+        Labels::new("test", name.clone())
     }
 
     /// Returns the number of series with the text of this name.
@@ -88,8 +88,8 @@ mod tests {
         let other = Name::from("b").in_family(host.label());
         let make = |name| {
             (
-                scope(name).counter("calls", ""),
-                scope(name).gauge("held", ""),
+                labels(name).counter("calls", ""),
+                labels(name).gauge("held", ""),
             )
         };
         let layers = (make(&host), make(&other));
@@ -105,7 +105,7 @@ mod tests {
         let names = [Name::from("same"), Name::from("same")];
         let _counters = names
             .each_ref()
-            .map(|name| scope(name).counter("calls", ""));
+            .map(|name| labels(name).counter("calls", ""));
         assert_eq!(names.each_ref().map(series), [1, 1]);
     }
 }

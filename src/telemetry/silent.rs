@@ -1,6 +1,6 @@
 //! Instruments for builds without the `metrics` feature. They record nothing.
 
-use super::{Labels, Scope};
+use super::{ExtraLabels, Labels};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Counter;
@@ -31,13 +31,16 @@ impl Histogram {
     pub(crate) fn record(&self, _value: std::time::Duration) {}
 }
 
-#[expect(clippy::unused_self, reason = "the shape of the recorded scope")]
-impl Scope {
-    pub(crate) fn counter_by(&self, _metric: &str, _text: &str, _: Labels<'_>) -> Counter {
+#[expect(
+    clippy::unused_self,
+    reason = "the shape of the methods in recorded.rs"
+)]
+impl Labels {
+    pub(crate) fn counter_by(&self, _metric: &str, _text: &str, _: ExtraLabels<'_>) -> Counter {
         Counter
     }
 
-    pub(crate) fn gauge_by(&self, _metric: &str, _text: &str, _: Labels<'_>) -> Gauge {
+    pub(crate) fn gauge_by(&self, _metric: &str, _text: &str, _: ExtraLabels<'_>) -> Gauge {
         Gauge
     }
 

@@ -5,20 +5,20 @@ use std::fmt::Display;
 
 /// One row of the status page.
 #[derive(Debug)]
-pub(crate) struct Figures {
+pub(crate) struct LayerStats {
     /// The name of the row.
     pub(crate) label: &'static str,
-    /// For people. Plain text, which the page escapes.
+    /// The summary that the HTML page shows. Plain text, which the page escapes.
     pub(crate) text: String,
     /// Further lines of the row, such as one for each endpoint. Plain text too.
     pub(crate) details: Vec<String>,
-    /// For programs. The names are fields of the part in `state.json`.
-    pub(crate) values: Vec<(&'static str, Figure)>,
+    /// The values for `state.json`. The names are the fields of this layer's entry in `parts`.
+    pub(crate) values: Vec<(&'static str, Stat)>,
     /// True if there are recent calls.
     pub(crate) has_calls: bool,
 }
 
-impl Figures {
+impl LayerStats {
     pub(crate) fn new(label: &'static str, text: impl Display) -> Self {
         Self {
             label,
@@ -37,7 +37,7 @@ impl Figures {
         self
     }
 
-    pub(crate) fn value(mut self, name: &'static str, value: impl Into<Figure>) -> Self {
+    pub(crate) fn value(mut self, name: &'static str, value: impl Into<Stat>) -> Self {
         self.values.push((name, value.into()));
         self
     }
@@ -48,18 +48,18 @@ impl Figures {
     }
 }
 
-/// Defines [`Figure`], and the conversion from the type of each variant.
-macro_rules! figure {
+/// Defines [`Stat`], and the conversion from the type of each variant.
+macro_rules! stat {
     ($($variant:ident($value:ty),)*) => {
-        /// One value for programs.
+        /// One value in `state.json`.
         #[derive(Debug)]
         #[cfg_attr(feature = "serde", derive(serde::Serialize), serde(untagged))]
-        pub(crate) enum Figure {
+        pub(crate) enum Stat {
             Unknown,
             $($variant($value),)*
         }
 
-        $(impl From<$value> for Figure {
+        $(impl From<$value> for Stat {
             fn from(value: $value) -> Self {
                 Self::$variant(value)
             }
@@ -67,18 +67,18 @@ macro_rules! figure {
     };
 }
 
-figure! {
+stat! {
     Flag(bool),
     Count(u32),
     Total(u64),
     Number(f64),
     Label(&'static str),
     Text(String),
-    Rows(Vec<BTreeMap<&'static str, Figure>>),
+    Rows(Vec<BTreeMap<&'static str, Stat>>),
     Counts(BTreeMap<&'static str, u64>),
 }
 
-impl<T: Into<Self>> From<Option<T>> for Figure {
+impl<T: Into<Self>> From<Option<T>> for Stat {
     fn from(value: Option<T>) -> Self {
         value.map_or(Self::Unknown, Into::into)
     }

@@ -1,4 +1,5 @@
-//! The trial of a layer: the layer decides as usual, and counts the calls that it would reject.
+//! The dry run of a layer (the setting `trial`). The layer decides as usual, but only counts the
+//! calls that it would reject.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -6,59 +7,59 @@ use std::time::Duration;
 use crate::context::CallerKey;
 use crate::error::Kind;
 use crate::sync::{Lock, Toggle};
-use crate::telemetry::{Counter, Scope, would_have_rejected};
+use crate::telemetry::{Counter, Labels, would_have_rejected};
 use crate::time::{self, Instant};
 
-/// The last minute has twelve slots of five seconds, as the other figures of the status page have.
+/// The last minute has twelve slots of five seconds, like the other stats of the status page.
 const SLOT: Duration = Duration::from_secs(5);
 const SLOTS: usize = 12;
 
-/// Whether a layer is in trial, and the counts of that trial.
+/// Whether a layer is in a dry run, and the counters of that dry run.
 #[derive(Debug)]
-pub(crate) struct Trial {
+pub(crate) struct DryRun {
     is_on: Toggle,
-    /// Empty until the first trial, because a stack for each key has many layers.
-    record: OnceLock<Box<Record>>,
+    /// Empty until the first dry run. This saves memory where each key has its own stack.
+    state: OnceLock<Box<State>>,
 }
 
 #[derive(Debug)]
-struct Record {
-    scope: Scope,
+struct State {
+    labels: Labels,
     counters: Vec<(Kind, Counter)>,
     began: Instant,
     window: Lock<Window>,
 }
 
-/// The calls of a trial in the last minute.
+/// The calls of a dry run in the last minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
-pub(crate) struct TrialCounts {
+pub(crate) struct DryRunCounts {
     pub(crate) calls: u32,
     pub(crate) would_reject: u32,
 }
 
-impl Trial {
+impl DryRun {
     pub(crate) fn new() -> Self {
         Self {
             is_on: Toggle::new(false),
-            record: OnceLock::new(),
+            state: OnceLock::new(),
         }
     }
 
-    /// Registers a counter for each kind of rejection. Call it before the trial is turned on, and
+    /// Registers a counter for each kind of rejection. Call it before the dry run is turned on, and
     /// without a lock, because the recorder is user code.
-    pub(crate) fn prepare(&self, scope: &Scope, kinds: &[Kind]) {
+    pub(crate) fn prepare(&self, labels: &Labels, kinds: &[Kind]) {
         let counter = |kind: &Kind| {
-            let counter = scope.counter_by(
+            let counter = labels.counter_by(
                 "mainstay_trial_rejections_total",
                 "Calls that a layer in trial let pass and would have rejected, by kind.",
                 &[("kind", kind.label())],
             );
             (*kind, counter)
         };
-        self.record.get_or_init(|| {
-            Box::new(Record {
-                scope: scope.clone(),
+        self.state.get_or_init(|| {
+            Box::new(State {
+                labels: labels.clone(),
                 counters: kinds.iter().map(counter).collect(),
                 began: time::now(),
                 window: Lock::default(),
@@ -75,53 +76,53 @@ impl Trial {
         self.is_on.is_on()
     }
 
-    /// Counts a call that arrives during the trial.
+    /// Counts a call that arrives during the dry run.
     #[cold]
     pub(crate) fn count_call(&self) {
-        self.add(TrialCounts {
+        self.add(DryRunCounts {
             calls: 1,
             would_reject: 0,
         });
     }
 
-    /// Counts and logs that a call passes only because of the trial.
+    /// Counts and logs that a call passes only because of the dry run.
     #[cold]
     pub(crate) fn count_rejection(&self, kind: Kind, key: Option<CallerKey>) {
-        self.add(TrialCounts {
+        self.add(DryRunCounts {
             calls: 0,
             would_reject: 1,
         });
-        let Some(record) = self.record.get() else {
+        let Some(state) = self.state.get() else {
             return;
         };
-        if let Some((_, counter)) = record.counters.iter().find(|(each, _)| *each == kind) {
+        if let Some((_, counter)) = state.counters.iter().find(|(each, _)| *each == kind) {
             counter.increment(1);
         }
-        would_have_rejected(&record.scope, kind, key);
+        would_have_rejected(&state.labels, kind, key);
     }
 
-    /// Returns the counts of the last minute, or `None` if the layer is not in trial.
-    pub(crate) fn last_minute(&self, now: Instant) -> Option<TrialCounts> {
-        let record = self.record.get().filter(|_| self.is_on())?;
-        Some(record.window.lock().sum(record.slot(now)))
+    /// Returns the counts of the last minute, or `None` if the layer is not in a dry run.
+    pub(crate) fn last_minute(&self, now: Instant) -> Option<DryRunCounts> {
+        let state = self.state.get().filter(|_| self.is_on())?;
+        Some(state.window.lock().sum(state.slot(now)))
     }
 
-    fn add(&self, counts: TrialCounts) {
-        if let Some(record) = self.record.get() {
-            let slot = record.slot(time::now());
-            record.window.lock().add(slot, counts);
+    fn add(&self, counts: DryRunCounts) {
+        if let Some(state) = self.state.get() {
+            let slot = state.slot(time::now());
+            state.window.lock().add(slot, counts);
         }
     }
 }
 
-impl Record {
+impl State {
     fn slot(&self, now: Instant) -> u64 {
         let seconds = now.saturating_duration_since(self.began).as_secs();
         seconds.checked_div(SLOT.as_secs()).unwrap_or(0)
     }
 }
 
-impl TrialCounts {
+impl DryRunCounts {
     pub(crate) const fn plus(self, other: Self) -> Self {
         Self {
             calls: self.calls.saturating_add(other.calls),
@@ -133,36 +134,36 @@ impl TrialCounts {
 /// The counts of the latest slots.
 #[derive(Debug, Default)]
 struct Window {
-    /// The number of the first of `slots`.
+    /// The number of the time slot that `slots[0]` counts.
     newest: u64,
     /// The newest first.
-    slots: [TrialCounts; SLOTS],
+    slots: [DryRunCounts; SLOTS],
 }
 
 impl Window {
-    fn add(&mut self, slot: u64, counts: TrialCounts) {
+    fn add(&mut self, slot: u64, counts: DryRunCounts) {
         self.advance(slot);
         let [newest, ..] = &mut self.slots;
         *newest = newest.plus(counts);
     }
 
-    fn sum(&mut self, slot: u64) -> TrialCounts {
+    fn sum(&mut self, slot: u64) -> DryRunCounts {
         self.advance(slot);
         let mut sum = self
             .slots
             .into_iter()
-            .fold(TrialCounts::default(), TrialCounts::plus);
-        // A store can decide a call in a later slot than that of its arrival.
+            .fold(DryRunCounts::default(), DryRunCounts::plus);
+        // A shared store's decision can fall into a later slot than the call's arrival.
         sum.calls = sum.calls.max(sum.would_reject);
         sum
     }
 
-    /// Forgets the slots that are too old. A thread that is late counts in the newest slot.
+    /// Drops the slots that are too old. A count for an earlier slot goes into the newest slot.
     fn advance(&mut self, slot: u64) {
         for _ in (self.newest..slot).take(SLOTS) {
             self.slots.rotate_right(1);
             let [newest, ..] = &mut self.slots;
-            *newest = TrialCounts::default();
+            *newest = DryRunCounts::default();
         }
         self.newest = self.newest.max(slot);
     }
@@ -172,7 +173,7 @@ impl Window {
 mod tests {
     use super::*;
 
-    const REJECTED: TrialCounts = TrialCounts {
+    const REJECTED: DryRunCounts = DryRunCounts {
         calls: 1,
         would_reject: 1,
     };
@@ -186,8 +187,8 @@ mod tests {
         assert_eq!(window.sum(11).would_reject, 3);
         assert_eq!(window.sum(12).would_reject, 2);
         assert_eq!(window.sum(14).would_reject, 2);
-        assert_eq!(window.sum(15), TrialCounts::default());
+        assert_eq!(window.sum(15), DryRunCounts::default());
         window.add(15, REJECTED);
-        assert_eq!(window.sum(u64::MAX), TrialCounts::default());
+        assert_eq!(window.sum(u64::MAX), DryRunCounts::default());
     }
 }

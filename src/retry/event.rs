@@ -1,4 +1,4 @@
-//! Describes a retry to the closure of the user.
+//! The event that the `on_retry` closure receives.
 
 use std::error::Error as StdError;
 use std::fmt;
@@ -24,7 +24,8 @@ impl RetryEvent<'_> {
         self.attempt
     }
 
-    /// Returns the wait before that attempt. An outage can delay a [batch](super#batch-mode) further.
+    /// Returns the wait before that attempt. In [batch mode](super#batch-mode), an outage can
+    /// extend the wait.
     pub const fn wait(&self) -> Duration {
         self.wait
     }
@@ -57,10 +58,10 @@ impl fmt::Display for RetryEvent<'_> {
 
 /// The closure of [`on_retry`](super::RetryLayer::on_retry).
 #[derive(Clone)]
-pub(super) struct Watcher(pub(super) Arc<dyn Fn(&RetryEvent<'_>) + Send + Sync>);
+pub(super) struct RetryCallback(pub(super) Arc<dyn Fn(&RetryEvent<'_>) + Send + Sync>);
 
-impl fmt::Debug for Watcher {
+impl fmt::Debug for RetryCallback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watcher").finish_non_exhaustive()
+        f.debug_struct("RetryCallback").finish_non_exhaustive()
     }
 }
