@@ -1,4 +1,4 @@
-# Runs the examples, and the test programs of tests/rigs. Part of .ci/run.
+# Runs the examples, and the test programs of tests/processes. Part of .ci/run.
 # shellcheck shell=bash disable=SC2154 # .ci/run sets $scratch and $target
 
 step_examples() {
@@ -21,17 +21,17 @@ step_examples() {
     example payments --lose
 }
 
-# These programs assert durations in real time, so they need idle cores. The weekly step `timed` runs them.
+# These programs assert durations in real time, so they need idle cores. The weekly step `real-time` runs them.
 timed_programs() {
     step_build
     cargo build "${others[@]}" --bins --tests
-    first_in_line rig chain
+    first_in_line program chain
     first_in_line example replicas
     first_in_line example leader_peers
-    first_in_line rig failover --json
+    first_in_line program failover --json
     first_in_line example storm --json --svg "$scratch/storm.svg" | tee "$scratch/storm.txt"
     tail -n 1 "$scratch/storm.txt" | python3 .ci/storm.py
-    first_in_line rig soak --seconds 5 --json
+    first_in_line program soak --seconds 5 --json
 }
 
 # first_in_line <command>...: raises the command's priority above the background steps of `.ci/run all`. Only root may
@@ -43,11 +43,6 @@ first_in_line() (
 
 example() {
     program "examples/$1" "${@:2}"
-}
-
-# rig <name> <argument>...: runs a program of tests/rigs.
-rig() {
-    program "$@"
 }
 
 # program <path in target/debug> <argument>...: fails if the program fails, or if one of its threads panics.

@@ -43,8 +43,9 @@ TAKEN = re.compile(
     r"|docs/(caching|coordination|recipes)\.md|stores/\w+/README\.md"
     r"|interop/src/|(stores|crates)/[^/]+/(tests|examples)/|stores/(kit|examples)/src/"
 )
-# `house` reads the sources, and `compile_fail` the messages of the compiler. `cost` measures one of our examples.
-NOT_API = re.compile(r"tests/(house|compile_fail)\b|stores/cost/")
+# `lints` (`house` until 0.1.6) reads the sources, and `compile_fail` the messages of the compiler. `cost` measures one
+# of our examples.
+NOT_API = re.compile(r"tests/(lints|house|compile_fail)\b|stores/cost/")
 PRIVATE_FILE = re.compile(r'(#\[path = "(?:\.\./)+)src/')
 # The samples of stored data, and the migrations. The present tests read them, so they must stay as they were released.
 SAMPLES = re.compile(
@@ -118,6 +119,7 @@ def take_out(commit: str) -> tuple[Path, list[str]]:
             shutil.copy2(ROOT / name, copy / name)
     remove_targets(copy)
     subprocess.run(["tar", "x"], cwd=copy, input=git("archive", commit, *taken), check=True)
+    move_interop(copy, taken)
     detach_private_files(commit, copy, taken)
     return copy, taken
 
@@ -125,13 +127,22 @@ def take_out(commit: str) -> tuple[Path, list[str]]:
 def remove_targets(copy: Path) -> None:
     """Removes the crate's present tests and examples. A released one can be a file where the present one is a folder.
 
-    The members of the workspace stay, because cargo reads their manifests. They include `tests/tonic_kit`.
+    The members of the workspace stay, because cargo reads their manifests. They include `tests/tonic_fixtures`.
     """
     for path in [*(copy / "tests").iterdir(), *(copy / "examples").iterdir()]:
         if path.is_file():
             path.unlink()
-        elif not (path / "Cargo.toml").exists() and path.name != "tonic_kit":
+        elif not (path / "Cargo.toml").exists() and path.name != "tonic_fixtures":
             shutil.rmtree(path)
+
+
+def move_interop(copy: Path, taken: list[str]) -> None:
+    """Moves the released `interop/src` to the present manifest. Until 0.1.6, that package was in the root."""
+    for name in taken:
+        if name.startswith("interop/"):
+            text = (copy / name).read_text(encoding="utf-8")
+            (copy / "tests" / name).write_text(text.replace('#[path = "../', '#[path = "../../'), encoding="utf-8")
+            (copy / name).unlink()
 
 
 def detach_private_files(commit: str, copy: Path, taken: list[str]) -> None:

@@ -9,7 +9,7 @@ others=(--locked --workspace --exclude mainstay --all-features)
 whole=(--locked --workspace --all-features)
 
 # These tests have tight bounds in real time, so they need idle cores. `stores` and `store-seeds` skip them, and the
-# weekly steps `timed`, `shared-rate` and `comeback` run them. Each entry selects all tests whose names contain it.
+# weekly steps `real-time`, `shared-rate` and `store-recovery` run them. Each entry selects all tests whose names contain it.
 timed_tests=(
     contract_with_short_leases
     lease_ends_although_the_leader_of_the_cluster_died_too
@@ -39,7 +39,7 @@ step_quick() {
     if [ -n "$module" ] && [ -d "stores/$module" ]; then
         cargo clippy --locked --manifest-path "stores/$module/Cargo.toml" --all-features --all-targets -- -D warnings
         tested cargo test --locked --manifest-path "stores/$module/Cargo.toml" --all-features
-        step_house
+        step_lints
         return
     fi
     if [ -n "$module" ]; then
@@ -57,7 +57,7 @@ step_quick() {
         done
     fi
     cargo clippy --locked --lib "${tests[@]}" -- -D warnings
-    tests+=(--test contract --test house)
+    tests+=(--test contract --test lints)
     if [ -n "$module" ]; then
         cargo clippy --locked --lib --profile test -- -D warnings
         cargo test --locked --no-run --lib "${tests[@]}"
@@ -109,8 +109,8 @@ step_python() {
     "$python" -m mypy --strict --cache-dir "$target/python/mypy" "${files[@]}"
 }
 
-step_house() {
-    tested cargo test --locked --quiet --test house
+step_lints() {
+    tested cargo test --locked --quiet --test lints
 }
 
 step_clippy() {
@@ -166,7 +166,7 @@ step_interop() {
     need_python_packages
     need_programs nginx
     step_build
-    "$python" interop/checks.py "$target/debug/mainstay-interop"
+    "$python" tests/interop/checks.py "$target/debug/mainstay-interop"
     timeout 120 "$python" examples/grpc/grpcio_check.py "$target/debug/mainstay-grpc-example"
 }
 
@@ -175,7 +175,7 @@ step_deployments() {
     need_python_packages
     need_programs haproxy
     step_build
-    timeout 600 "$python" interop/deployments.py "$target/debug/mainstay-interop"
+    timeout 600 "$python" tests/interop/deployments.py "$target/debug/mainstay-interop"
 }
 
 # The public suite for HTTP caches, through a proxy with our cache. All of it listens on 127.0.0.1.
@@ -186,11 +186,11 @@ step_cache-suite() {
     step_build
     mkdir -p "$suite"
     npm install --prefix "$suite" --ignore-scripts --no-audit --no-fund --loglevel error http-cache-tests@0.4.5
-    timeout 300 node interop/cache-suite/run.mjs "$target/debug/mainstay-interop" \
+    timeout 300 node tests/interop/cache-suite/run.mjs "$target/debug/mainstay-interop" \
         "$suite/node_modules/http-cache-tests" 125
 }
 
-step_status() {
+step_status-page() {
     need chromium chromium
     step_build
     timeout 120 python3 .ci/status.py "$target/debug/examples/status"
@@ -215,7 +215,7 @@ step_api() {
 
 # The lock file pins old versions, but users get the newest. Some tests check our assumptions about private details of
 # reqwest and hyper. The test of compiler errors is skipped, because these errors quote the dependencies.
-step_newest() {
+step_newest-dependencies() {
     local copy=$target/newest
     need git git ca-certificates
     rm -rf "$copy"
@@ -260,7 +260,7 @@ step_loom() {
 }
 
 step_traffic() {
-    MAINSTAY_SITUATIONS=300 traffic drawn::
+    MAINSTAY_SITUATIONS=300 traffic generated_scenarios::
     MAINSTAY_TRAFFIC='' traffic recommended_stack_is_never_worse
 }
 
@@ -270,7 +270,7 @@ traffic() {
         --config=profile.dev.package.{mainstay,tokio}.opt-level=1 -- "$@"
 }
 
-step_counts() {
+step_call-costs() {
     need valgrind valgrind libc6-dbg
     CARGO_TARGET_DIR=$target python3 .ci/counts.py
 }
@@ -279,7 +279,7 @@ step_features() {
     check_features usual
 }
 
-step_pairs() {
+step_feature-pairs() {
     check_features pairs
 }
 
@@ -354,8 +354,8 @@ step_fuzz() {
 # The recipes of docs/sdks.md, with the real SDKs. They share no build with the other steps.
 step_sdks() {
     part fmt rustfmt
-    cargo fmt --manifest-path sdks/Cargo.toml --check
-    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/sdks tested cargo test --locked --quiet --manifest-path sdks/Cargo.toml
+    cargo fmt --manifest-path tests/sdks/Cargo.toml --check
+    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/sdks tested cargo test --locked --quiet --manifest-path tests/sdks/Cargo.toml
 }
 
 step_seeds() {
@@ -372,7 +372,7 @@ step_store-seeds() {
     test_others --no-fail-fast -- "${skip_timed[@]}"
 }
 
-step_timed() {
+step_real-time() {
     local name
     timed_programs
     for name in "${timed_tests[@]}"; do
@@ -387,15 +387,15 @@ step_shared-rate() {
 }
 
 # The recovery tests of the stores, which need idle cores too. Any 42 consecutive seeds pair each fault with each driver.
-step_comeback() {
-    MAINSTAY_SEED=1000 MAINSTAY_ROUNDS=42 test_others --test comeback -- --nocapture
+step_store-recovery() {
+    MAINSTAY_SEED=1000 MAINSTAY_ROUNDS=42 test_others --test store_recovery -- --nocapture
 }
 
 # These never wait for a real clock, so they can run at a low priority.
 step_simulations() {
     export MAINSTAY_THOROUGH=1
     traffic --include-ignored
-    CARGO_INCREMENTAL=0 tested cargo test --locked --quiet --test twin \
+    CARGO_INCREMENTAL=0 tested cargo test --locked --quiet --test recovery \
         --config=profile.dev.package.{mainstay,tokio}.opt-level=1
     tested cargo test --locked --quiet --lib -- --ignored --skip larger_bounds
 }
@@ -412,7 +412,7 @@ step_balance() {
 
 # Checks that the replicated register is linearizable, with our checker and with porcupine-rs. The checker shares no
 # build with the other steps.
-step_histories() {
+step_linearizability() {
     local manifest=crates/replication/checker/Cargo.toml checker=$target/histories/debug/mainstay-replication-checker logs
     part fmt rustfmt
     need_protoc

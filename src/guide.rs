@@ -835,7 +835,7 @@ pub mod retry_storm {}
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/scatter.md"))]
 pub mod scatter {}
 
-// The package `sdks` runs the code of this page.
+// The package `tests/sdks` runs the code of this page.
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",

@@ -41,7 +41,7 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: test
-      - run: .ci/run house
+      - run: .ci/run lints
       - run: .ci/run test
       - run: .ci/run loom
 

@@ -24,29 +24,29 @@ jobs:
           - balance
           - benches
           - cache-suite
-          - comeback
-          - counts
+          - call-costs
           - debezium
           - deployments
+          - feature-pairs
           - fuzz
-          - histories
           - keys
           - kubernetes
+          - linearizability
           - mutants
-          - newest
+          - newest-dependencies
           - packages
           - pages
-          - pairs
           - platforms
+          - real-time
           - released
           - released-tests
           - sdks
           - seeds
           - shared-rate
           - simulations
-          - status
+          - status-page
+          - store-recovery
           - store-seeds
-          - timed
     steps:
       - uses: actions/checkout@v4
         with:
@@ -61,7 +61,7 @@ jobs:
       - if: matrix.step == 'kubernetes'
         uses: mamba-org/setup-micromamba@v2
       # Chromium's sandbox needs user namespaces, which this image forbids (actions/runner-images#12096).
-      - if: matrix.step == 'status'
+      - if: matrix.step == 'status-page'
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run ${{ matrix.step }}
       - name: Keep the inputs that found a fault

@@ -1,7 +1,7 @@
 //! All code that relies on undocumented details of other crates. Each such assumption is a *guess*.
 //!
 //! Any release of such a crate can make a guess wrong. So each guess has a test against the real
-//! crate, and `.ci/run newest` runs these tests with the newest versions.
+//! crate, and `.ci/run newest-dependencies` runs these tests with the newest versions.
 //!
 //! The table shows the result of a guess that no longer matches. The rows in **bold** can also fail
 //! to the unsafe side:
@@ -18,7 +18,7 @@
 //! | Guess | It decides | If it no longer matches | Test |
 //! |---|---|---|---|
 //! | **the names of tower's and tower-http's layers** | whether a rejection releases an idempotency key | the key stays claimed | `type_names` |
-//! | **the name of octocrab's body** | whether a clone is a whole request | the body's public name still matches | `sdks/tests` |
+//! | **the name of octocrab's body** | whether a clone is a whole request | the body's public name still matches | `tests/sdks/tests` |
 //! | the names of `Response` and `Identity` | two warnings | a warning is missing | `type_names` |
 //! | **the texts of hyper's and hyper-util's errors** | whether a request ran, and whether it counts | the request may have run | `error_texts`, `tests/transport` |
 //! | **the text of a connector's error** | whether a POST was never sent | the POST is not sent again | `error_texts` |
@@ -26,8 +26,8 @@
 //! | reqwest keeps a timeout in one extension | whether a request has a hidden identity | the cache is bypassed | `reqwest` |
 //! | reqwest keeps a response's URL in an extension | whether a response was redirected | our own mark still shows a direct response | `reqwest` |
 //! | reqwest wraps the error of a body, and takes any absolute URL | errors and speed of `send_with` | the call fails before it is sent | `reqwest` |
-//! | **reqwest drops a body when it follows a 301, 302 or 303** | whether a POST was redirected | the URL and the address still show it, unless they are the same | `tests/calls/send_with.rs`, `tests/balance/failover.rs` |
-//! | **reqwest wakes its own task when it follows a redirect** | whether a POST was redirected, if the body does not show it | as in the row above | `tests/calls/redirects.rs` |
+//! | **reqwest drops a body when it follows a 301, 302 or 303** | whether a POST was redirected | the URL and the address still show it, unless they are the same | `tests/reqwest_and_functions/send_with.rs`, `tests/balance/failover.rs` |
+//! | **reqwest wakes its own task when it follows a redirect** | whether a POST was redirected, if the body does not show it | as in the row above | `tests/reqwest_and_functions/redirects.rs` |
 
 #[cfg(all(feature = "reqwest", feature = "stack"))]
 pub(crate) mod client_text;

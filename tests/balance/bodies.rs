@@ -20,7 +20,7 @@ use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt, service_fn};
 
-use crate::kit::{ejected, in_flight};
+use crate::fixtures::{ejected, in_flight};
 use crate::support::{MS, SECOND};
 
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -18,7 +18,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tower::{BoxError, ServiceExt, service_fn};
 
-use crate::kit::{
+use crate::fixtures::{
     Act, Fleet, Pool, Replica, WORKS, boxed, ejected, failed, in_turn, is_degraded, paced, pool,
 };
 use crate::support::{Events, MS, SECOND, runtime};

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 use tower::Service;
 use tower::limit::ConcurrencyLimit;
 
-use crate::kit::{
+use crate::fixtures::{
     Act, Fleet, Replica, WORKS, boxed, ejected, failed, get, in_flight, in_turn, paced, pool, stack,
 };
 use crate::support::{MS, SECOND};

@@ -10,7 +10,7 @@ use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use tower::{Service, service_fn};
 
-use crate::kit::{Act, Fleet, WORKS, boxed, get};
+use crate::fixtures::{Act, Fleet, WORKS, boxed, get};
 
 /// Returns a function that makes 1,000 calls.
 fn calls(endpoints: u32) -> impl FnMut() {

@@ -8,7 +8,9 @@ use std::time::Duration;
 use mainstay::balance::{Balance, BalanceConfig, Dns, Endpoint};
 use tokio::time::{Instant, sleep};
 
-use crate::kit::{Act, Fleet, Pool, Replica, WORKS, boxed, ejected, get, in_turn, paced, stack};
+use crate::fixtures::{
+    Act, Fleet, Pool, Replica, WORKS, boxed, ejected, get, in_turn, paced, stack,
+};
 use crate::support::{Events, MS, SECOND, runtime};
 
 #[derive(Clone, Debug)]

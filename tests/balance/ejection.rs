@@ -9,7 +9,9 @@ use mainstay::timeout::TimeoutLayer;
 use tokio::time::{Instant, sleep, timeout};
 use tower::Layer;
 
-use crate::kit::{Act, Client, Fleet, WORKS, boxed, ejected, failed, get, in_turn, paced, stack};
+use crate::fixtures::{
+    Act, Client, Fleet, WORKS, boxed, ejected, failed, get, in_turn, paced, stack,
+};
 use crate::support::{MS, SECOND};
 
 /// Two endpoints. All calls prefer endpoint 1.
@@ -218,7 +220,7 @@ async fn rare_calls_are_not_all_probes() {
 async fn share_of_a_new_endpoint_grows_during_the_slow_start() {
     for (slow_start, at_first) in [(10 * SECOND, 10..70), (Duration::ZERO, 120..200)] {
         let fleet = Fleet::new([Act::Takes(MS); 3]);
-        let pool = crate::kit::pool(fleet.first(2));
+        let pool = crate::fixtures::pool(fleet.first(2));
         let config = BalanceConfig::default().slow_start(slow_start);
         pool.handle().reconfigure(config).unwrap();
         pool.replace(fleet.first(3)).unwrap();

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tonic::body::Body;
 use tower::{BoxError, ServiceExt, service_fn};
 
-use crate::kit::{Act, Client, Fleet, Pool, WORKS, boxed, ejected, get, in_turn, stack};
+use crate::fixtures::{Act, Client, Fleet, Pool, WORKS, boxed, ejected, get, in_turn, stack};
 use crate::support::{Events, SECOND};
 
 fn listing(pool: Pool) -> Pool {

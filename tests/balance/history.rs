@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt, service_fn};
 
-use crate::kit::{Act, is_degraded, respond};
-use crate::situation::SplitMix;
+use crate::fixtures::{Act, is_degraded, respond};
+use crate::scenario::SplitMix;
 use crate::support::{MS, SECOND, runtime, seeds};
 
 type Tokens = StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>;

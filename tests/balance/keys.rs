@@ -8,7 +8,7 @@ use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use tokio::time::sleep;
 use tower::{ServiceExt, service_fn};
 
-use crate::kit::{
+use crate::fixtures::{
     Act, Client, Fleet, Pool, WORKS, boxed, failed, get, in_flight, in_turn, paced, pool, stack,
 };
 use crate::support::{MS, SECOND};

@@ -16,7 +16,7 @@ use tower::load::{CompleteOnResponse, PeakEwmaDiscover};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt, service_fn};
 
-use crate::situation::{Fault, Scenario, SplitMix};
+use crate::scenario::{Fault, Scenario, SplitMix};
 use crate::support::{MS, SECOND, runtime, seeds};
 
 /// A request is the seed of its call, so that it takes equally long with each balancer.

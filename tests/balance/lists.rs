@@ -6,7 +6,7 @@ use mainstay::ConfigError;
 use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use tokio::time::sleep;
 
-use crate::kit::{Act, Fleet, WORKS, boxed, ejected, get, in_flight, in_turn, paced, pool};
+use crate::fixtures::{Act, Fleet, WORKS, boxed, ejected, get, in_flight, in_turn, paced, pool};
 use crate::support::{MS, NS, SECOND};
 
 fn built(endpoints: Vec<Endpoint<()>>, config: BalanceConfig) -> Result<(), ConfigError> {

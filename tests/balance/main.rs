@@ -1,22 +1,22 @@
 //! Tests the balancer through the public API.
 
-mod blame;
 mod bodies;
+mod caller_failures;
 mod checks;
 mod choice;
 mod clients;
 mod cost;
 mod dns;
-mod doubts;
 mod ejection;
 mod failover;
+mod fixtures;
 mod history;
 mod keys;
-mod kit;
 mod lab;
 mod lists;
 mod operation;
-mod situation;
+mod scenario;
 #[path = "../support/mod.rs"]
 pub mod support;
 mod tiers;
+mod uncertain_health;

@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::sleep;
 use tower::{BoxError, ServiceExt};
 
-use crate::kit::{Act, Fleet, WORKS, boxed, in_turn, paced, pool};
+use crate::fixtures::{Act, Fleet, WORKS, boxed, in_turn, paced, pool};
 use crate::support::{Events, SECOND};
 
 #[tokio::test(start_paused = true)]

@@ -12,7 +12,9 @@ use mainstay::stack::Stack;
 use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt};
 
-use crate::kit::{Act, Fleet, Replica, WORKS, boxed, ejected, failed, get, in_turn, paced, stack};
+use crate::fixtures::{
+    Act, Fleet, Replica, WORKS, boxed, ejected, failed, get, in_turn, paced, stack,
+};
 use crate::support::SECOND;
 
 fn served_by_second(results: &[Option<usize>], first: usize) -> usize {
@@ -115,7 +117,7 @@ async fn returned_tier_takes_its_calls_back_gradually() {
 async fn new_endpoints_send_no_call_to_the_next_tier() {
     let fleet = Fleet::new([WORKS; 10]);
     let second = || fleet.endpoint(9).tier(1);
-    let pool = crate::kit::pool([fleet.endpoint(0), second()]);
+    let pool = crate::fixtures::pool([fleet.endpoint(0), second()]);
     pool.replace(fleet.first(9).into_iter().chain([second()]))
         .unwrap();
     assert_eq!(
@@ -180,7 +182,7 @@ async fn calls_beyond_the_quota_of_a_provider_go_to_the_next() {
     let fleet = Fleet::new([WORKS; 2]);
     let provider = |tier: u8, rate| {
         let quota = QuotaLayer::new("provider", Rate::per_hour(rate)).unwrap();
-        let own = crate::kit::pool([fleet.endpoint(tier.into())]).map_err(BoxError::from);
+        let own = crate::fixtures::pool([fleet.endpoint(tier.into())]).map_err(BoxError::from);
         Endpoint::new(tier.to_string(), boxed(quota.layer(own))).tier(tier)
     };
     let providers = [provider(0, 5), provider(1, 100_000_000)];
@@ -232,7 +234,7 @@ async fn rare_calls_stay_away_from_a_dead_tier() {
 async fn calls_pass_two_failing_tiers_with_one_attempt() {
     let fleet = Fleet::new([Act::Status(502), Act::Status(502), WORKS]);
     let tiers = (0..3).map(|tier: u8| fleet.endpoint(tier.into()).tier(tier));
-    let results = paced(&stack(&crate::kit::pool(tiers), 3), 200, 100).await;
+    let results = paced(&stack(&crate::fixtures::pool(tiers), 3), 200, 100).await;
     assert_eq!(failed(&results), 0);
     assert!(fleet.take().len() < 240);
 }

@@ -2,21 +2,21 @@
 
 mod config_serde;
 mod deadlines;
-mod endings;
-mod evidence;
 mod half_open;
 mod handle;
 mod hangs;
 mod log;
+mod low_traffic;
 mod not_ready;
 mod opening;
-mod quiet;
+mod outage_detection;
 mod readiness;
 mod settle;
 #[path = "../support/mod.rs"]
 pub mod support;
 mod telemetry;
 mod textbook;
+mod unfinished_calls;
 
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;

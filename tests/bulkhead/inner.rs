@@ -14,7 +14,7 @@ use tower::buffer::Buffer;
 use tower::limit::ConcurrencyLimit;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
 
-use crate::kit::config;
+use crate::fixtures::config;
 use crate::support::SECOND;
 
 fn over<S>(config: BulkheadConfig, inner: S) -> (Bulkhead<S>, BulkheadHandle) {

@@ -2,8 +2,8 @@
 
 mod adaptive;
 mod costs;
+mod fixtures;
 mod inner;
-mod kit;
 mod permits;
 mod queue;
 mod schedules;

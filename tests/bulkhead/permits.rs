@@ -10,7 +10,7 @@ use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use tokio::time::advance;
 use tower::Layer as _;
 
-use crate::kit::{
+use crate::fixtures::{
     PANICS_IN_CALL, PANICS_IN_FUTURE, TestBulkhead, TestResult, TestService, WithPermit, config,
     is_pending, poll, rejection,
 };

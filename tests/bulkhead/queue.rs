@@ -7,7 +7,7 @@ use mainstay::bulkhead::{BulkheadLayer, Order};
 use mainstay::{Deadline, Executed, Kind, Ratio, StackError};
 use tokio::time::{Instant, advance};
 
-use crate::kit::{TestBulkhead, config, is_pending, poll, rejection};
+use crate::fixtures::{TestBulkhead, config, is_pending, poll, rejection};
 use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]

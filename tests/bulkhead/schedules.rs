@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, advance};
 use tower::BoxError;
 
-use crate::kit::{
+use crate::fixtures::{
     PANICS_IN_CALL, PANICS_IN_FUTURE, Response, TestBulkhead, TestResult, WithPermit, poll,
 };
 use crate::support::seeds;

@@ -6,7 +6,7 @@ use mainstay::bulkhead::BulkheadConfig;
 use mainstay::{Executed, Kind, Priority};
 use tokio::time::advance;
 
-use crate::kit::{Response, TestBulkhead, config, is_pending, poll, rejection};
+use crate::fixtures::{Response, TestBulkhead, config, is_pending, poll, rejection};
 use crate::support::{MS, SECOND};
 
 const LEVELS: [Priority; 4] = [

@@ -9,8 +9,8 @@ use mainstay::{Deadline, Name};
 use tokio::time::{Instant, advance};
 use tower::{Layer, Service};
 
+use crate::fixtures::{PANICS_IN_CALL, PANICS_IN_FUTURE, TestBulkhead, config, is_pending, poll};
 use crate::inner::strict;
-use crate::kit::{PANICS_IN_CALL, PANICS_IN_FUTURE, TestBulkhead, config, is_pending, poll};
 use crate::support::{Metrics, SECOND};
 
 /// A test bulkhead, and the metrics that it has recorded.

@@ -9,7 +9,7 @@ use mainstay::cache::CacheStatus::{Hit, Miss, Stale};
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt;
 
-use crate::kit::{HOUR, MINUTE};
+use crate::fixtures::{HOUR, MINUTE};
 use crate::support::{Body, Broken, MS, SECOND, data, frames, full, trailers};
 use crate::web::{FRESH, Web, config, http, request, response};
 

@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 
-use crate::kit::HOUR;
+use crate::fixtures::HOUR;
 use crate::support::MS;
 use crate::web::{HttpCache, config, headers, http};
 

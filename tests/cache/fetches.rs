@@ -10,7 +10,7 @@ use mainstay::{Deadline, Degraded, Kind, Outcome, Priority};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer, ServiceExt};
 
-use crate::kit::{Act, Bench, HOUR, MINUTE, Origin, config, layer};
+use crate::fixtures::{Act, Bench, HOUR, MINUTE, Origin, config, layer};
 use crate::support::{MS, SECOND, rejection};
 
 #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use mainstay::{Deadline, Priority, Rng};
 use tokio::time::{Instant, sleep};
 
-use crate::kit::{Act, Bench, HOUR, MINUTE, config, layer};
+use crate::fixtures::{Act, Bench, HOUR, MINUTE, config, layer};
 use crate::support::{MS, SECOND, rounds};
 
 #[tokio::test(start_paused = true)]

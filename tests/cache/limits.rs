@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use mainstay::cache::{CacheConfig, CacheLayer};
 
-use crate::kit::{Bench, MINUTE, config};
+use crate::fixtures::{Bench, MINUTE, config};
 use crate::web::{FRESH, Web, http};
 
 #[tokio::test(start_paused = true)]

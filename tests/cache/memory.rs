@@ -10,7 +10,7 @@ use reqwest::ResponseBuilderExt;
 use tokio::time::sleep;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::kit::{self, HOUR, MINUTE};
+use crate::fixtures::{self, HOUR, MINUTE};
 use crate::support::{SECOND, full, runtime};
 use crate::web::{FRESH, Web, config, headers, http, request, response};
 
@@ -66,7 +66,7 @@ async fn dead_entries_never_push_out_live_ones() {
 #[tokio::test(start_paused = true)]
 async fn fetch_frees_the_values_that_have_expired() {
     let value = Arc::new(());
-    let config = kit::config().stale_if_error(MINUTE);
+    let config = fixtures::config().stale_if_error(MINUTE);
     let cache = CacheLayer::new("prices", config.clone(), |key: &u32| *key).unwrap();
     let weak = Arc::downgrade(&value);
     let client = cache.layer(service_fn(move |key| {

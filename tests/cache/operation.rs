@@ -10,7 +10,7 @@ use mainstay::status::Health;
 use tokio::time::sleep;
 use tower::{BoxError, ServiceExt};
 
-use crate::kit::{Act, Bench, HOUR, MINUTE, Origin, config, layer};
+use crate::fixtures::{Act, Bench, HOUR, MINUTE, Origin, config, layer};
 use crate::support::Metrics;
 
 #[tokio::test(start_paused = true)]

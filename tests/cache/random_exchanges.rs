@@ -23,7 +23,7 @@ use tower::ServiceExt;
 use tower::util::MapRequestLayer;
 
 use crate::clients::stack_with;
-use crate::kit::HOUR;
+use crate::fixtures::HOUR;
 use crate::random_users::pick;
 use crate::site::{Page, TOO_LONG, site};
 use crate::support::{MS, rounds, seeds};

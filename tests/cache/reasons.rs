@@ -6,7 +6,7 @@ use mainstay::context::Baggage;
 use mainstay::stack::SendWith;
 
 use crate::clients::{Server, client, stack_with};
-use crate::kit::{self, Bench, HOUR};
+use crate::fixtures::{self, Bench, HOUR};
 use crate::support::Events;
 use crate::web::{FRESH, Web, config, http, request};
 
@@ -50,7 +50,7 @@ async fn one_warning_names_the_header_that_prevents_all_hits() {
 
 #[tokio::test(start_paused = true)]
 async fn keys_that_never_repeat_warn_after_a_thousand_fetches() {
-    let (events, bench) = (Events::capture(), Bench::new(kit::config()));
+    let (events, bench) = (Events::capture(), Bench::new(fixtures::config()));
     for key in 0..1100 {
         assert_eq!(events.fields().len(), usize::from(key >= 1000), "{key}");
         bench.get(key).await.unwrap();

@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use tower::{Layer, ServiceExt};
 
 use crate::clients::{client, stack_with};
-use crate::kit::HOUR;
+use crate::fixtures::HOUR;
 use crate::web::{HttpCache, config, headers, http};
 
 #[derive(Clone, Copy, Debug)]

@@ -1,11 +1,11 @@
-//! Lifetimes, validation and invalidation by RFC 9111. The public suite in `interop` has more.
+//! Lifetimes, validation and invalidation by RFC 9111. The suite in `tests/interop` has more.
 
 use futures::future::join_all;
 use mainstay::Deadline;
 use mainstay::cache::CacheStatus::{Bypass, Hit, Miss, Shared, Stale};
 use tokio::time::sleep;
 
-use crate::kit::{HOUR, MINUTE};
+use crate::fixtures::{HOUR, MINUTE};
 use crate::support::{MS, SECOND};
 use crate::web::{FRESH, Web, config, http, request};
 

@@ -1,4 +1,4 @@
-//! First attempts of an axum user. `tests/servers/cures.rs` runs the cure of each error.
+//! First attempts of an axum user. `tests/servers/compile_error_fixes.rs` fixes each error.
 
 use std::time::Duration;
 

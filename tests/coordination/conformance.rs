@@ -11,8 +11,8 @@ use mainstay::coordination::{
 };
 use mainstay::test_util::{Failure, Report};
 
+use crate::fixtures::token;
 use crate::folder::Folder;
-use crate::kit::token;
 
 type Quorum = QuorumLease<AcceptorService>;
 

@@ -16,7 +16,7 @@ use mainstay::coordination::{
 };
 use tokio::time::Instant;
 
-use crate::kit::token;
+use crate::fixtures::token;
 
 /// A temporary folder that is removed when it is dropped.
 pub(crate) struct Folder(pub(crate) PathBuf);

@@ -4,10 +4,10 @@
 mod conformance;
 mod election;
 mod fencing;
+mod fixtures;
 #[cfg(unix)]
 mod folder;
 mod forms;
-mod kit;
 mod leader;
 mod linearizable;
 mod quorum;

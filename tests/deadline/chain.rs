@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceBuilder, ServiceExt, service_fn};
 
-use crate::kit::{client, millis, server};
+use crate::fixtures::{client, millis, server};
 use crate::support::{MS, Message, SECOND};
 
 /// Any failure of a service, as its caller sees it.

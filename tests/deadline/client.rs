@@ -8,7 +8,7 @@ use mainstay::deadline::{DeadlineClientConfig, DeadlineClientLayer, Format};
 use mainstay::{Deadline, Executed, Kind};
 use tower::Layer;
 
-use crate::kit::{call, client, grpc, millis, recording_probe};
+use crate::fixtures::{call, client, grpc, millis, recording_probe};
 use crate::support::{MS, Message, NS, SECOND, rejection};
 
 /// Returns the next shorter duration.

@@ -1,12 +1,12 @@
 //! The deadline layers, tested through the public API.
 
+mod body_deadline;
 mod chain;
 mod client;
-mod covers;
-mod endings;
 mod files;
-mod kit;
+mod fixtures;
 mod metrics;
+mod outcomes;
 mod priority;
 mod rpc;
 mod server;

@@ -10,7 +10,7 @@ use mainstay::test_util::Act;
 use mainstay::{Deadline, Name};
 use tower::Layer;
 
-use crate::kit::{call, client, grpc, millis, recording_probe, server};
+use crate::fixtures::{call, client, grpc, millis, recording_probe, server};
 use crate::support::{MS, Message, Metrics};
 
 /// Returns the counters that changed, as `name{label} increment`.

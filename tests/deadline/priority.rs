@@ -7,7 +7,7 @@ use mainstay::deadline::{DeadlineClientConfig, DeadlineServerConfig};
 use mainstay::{Error, Priority, error};
 use tower::{Layer as _, Service, ServiceBuilder};
 
-use crate::kit::{call, client, server};
+use crate::fixtures::{call, client, server};
 use crate::support::Message;
 
 const FIELD: &str = "x-request-priority";

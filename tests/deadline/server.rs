@@ -13,7 +13,7 @@ use mainstay::{Deadline, Error, Executed, Kind};
 use tokio::time::Instant;
 use tower::{Layer, service_fn};
 
-use crate::kit::{call, grpc, millis, recording_probe, server};
+use crate::fixtures::{call, grpc, millis, recording_probe, server};
 use crate::support::{MS, Message, SECOND, rejection};
 
 fn plain() -> DeadlineServerConfig {

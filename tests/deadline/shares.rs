@@ -6,7 +6,7 @@ use mainstay::{Deadline, Executed, Kind, Ratio};
 use tokio::time::{Instant, advance};
 use tower::Layer;
 
-use crate::kit::{call, grpc, millis, recording_probe, server};
+use crate::fixtures::{call, grpc, millis, recording_probe, server};
 use crate::support::{Message, SECOND, rejection};
 
 fn observed() -> DeadlineServerConfig {

@@ -14,7 +14,7 @@ use mainstay::{Deadline, Error, Executed, Kind};
 use tokio::time::Instant;
 use tower::{ServiceBuilder, ServiceExt};
 
-use crate::kit::{call, client, millis, recording_probe, server};
+use crate::fixtures::{call, client, millis, recording_probe, server};
 use crate::support::{MS, Message, SECOND, rejection};
 
 fn retry(base: Duration) -> RetryLayer {

@@ -13,7 +13,7 @@ use mainstay::{Error, Kind};
 use tokio::time::{Instant, sleep};
 use tower::{Layer, Service, service_fn};
 
-use crate::kit::{millis, server};
+use crate::fixtures::{millis, server};
 use crate::support::{MS, Message, rejection};
 
 type Call<T = ()> = BoxFuture<'static, Result<T, Error<Failed>>>;

@@ -6,7 +6,7 @@ use mainstay::Deadline;
 use mainstay::deadline::{DeadlineServerConfig, Format};
 use tower::Layer;
 
-use crate::kit::{call, grpc, millis, recording_probe, server};
+use crate::fixtures::{call, grpc, millis, recording_probe, server};
 use crate::support::{MS, Message};
 
 const ENVOY: &str = "x-envoy-expected-rq-timeout-ms";

@@ -5,7 +5,7 @@ use http_body_util::BodyExt;
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use tower::{Layer, ServiceExt};
 
-use super::kit::{Upstream, message, reply, request, status, streaming};
+use super::fixtures::{Upstream, message, reply, request, status, streaming};
 use crate::support::{Body, Broken, Item};
 
 /// Returns the number of permits in use: after the response headers, after each frame, and after

@@ -3,7 +3,7 @@
 mod bulkhead;
 #[path = "../support/connection.rs"]
 mod connection;
-mod kit;
+mod fixtures;
 mod rejections;
 mod retry;
 mod retry_codes;
@@ -12,7 +12,7 @@ mod statuses;
 mod streams;
 #[path = "../support/mod.rs"]
 pub mod support;
-#[path = "../tonic_kit/mod.rs"]
-mod tonic_kit;
+#[path = "../tonic_fixtures/mod.rs"]
+mod tonic_fixtures;
 mod tonic_stack;
 mod whole_calls;

@@ -64,7 +64,7 @@ async fn rejection_of_open_circuit_has_pushback() {
         .layer(error::layer())
         .service_fn(|_: Request<()>| async {
             let busy = [("grpc-status", "14"), ("grpc-retry-pushback-ms", "1500")];
-            Ok::<_, Infallible>(super::kit::trailers_only(&busy))
+            Ok::<_, Infallible>(super::fixtures::trailers_only(&busy))
         });
     let call = service.ready().await.unwrap().call(Request::new(()));
     assert_eq!(header(&call.await.unwrap(), "grpc-status"), Some("14"));

@@ -8,7 +8,7 @@ use mainstay::retry::{RetryConfig, RetryHandle, RetryLayer, Stop};
 use tokio::time::Instant;
 use tower::{Layer, ServiceExt};
 
-use super::kit::{Upstream, reply, request, status, streaming, trailers_only};
+use super::fixtures::{Upstream, reply, request, status, streaming, trailers_only};
 use crate::support::{Body, Broken, SECOND};
 
 const COUNT: &str = "/shop.Stock/Count";

@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
-use super::kit::{Upstream, reply, request, status, trailers_only};
-use super::tonic_kit::KitClient;
+use super::fixtures::{Upstream, reply, request, status, trailers_only};
+use super::tonic_fixtures::KitClient;
 use crate::support::{Body, SECOND};
 
 const GET: &str = "/kit.Kit/Get";

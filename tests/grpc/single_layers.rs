@@ -23,7 +23,7 @@ use tower::load_shed::LoadShedLayer;
 use tower::util::MapResponseLayer;
 
 use super::connection::connection;
-use super::tonic_kit::{Kit, KitClient, one};
+use super::tonic_fixtures::{Kit, KitClient, one};
 use crate::support::SECOND;
 
 const GET: &str = "/kit.Kit/Get";

@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 use tower::{BoxError, Layer, Service, ServiceBuilder};
 
 use super::connection::connection_to;
-use super::tonic_kit::{Kit, KitClient, many, one};
+use super::tonic_fixtures::{Kit, KitClient, many, one};
 use crate::support::SECOND;
 
 const GET: &str = "/kit.Kit/Get";

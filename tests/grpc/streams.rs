@@ -12,7 +12,7 @@ use mainstay::grpc::{AtTrailers, ByCode, Code, SettledBody};
 use mainstay::{Executed, Kind, Ratio, Rejection, StackError};
 use tower::{BoxError, Layer, ServiceExt};
 
-use super::kit::{Upstream, message, reply, request, status, streaming};
+use super::fixtures::{Upstream, message, reply, request, status, streaming};
 use crate::support::{Body, Broken, Item, SECOND, trailers};
 
 type SettledResponse = Response<SettledBody<Body>>;

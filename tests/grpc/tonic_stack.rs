@@ -27,7 +27,7 @@ use tower::util::MapRequestLayer;
 use tower::{Service, ServiceBuilder};
 
 use super::connection::connection;
-use super::tonic_kit::{Kit, KitClient, answered, many, one, read};
+use super::tonic_fixtures::{Kit, KitClient, answered, many, one, read};
 use crate::support::SECOND;
 
 /// Starts a server without layers.

@@ -20,7 +20,7 @@ use tonic::{Code, Request, Status};
 use tower::util::{MapErr, MapRequestLayer};
 
 use super::connection::connection;
-use super::tonic_kit::{BytesCodec, Kit, KitClient, one};
+use super::tonic_fixtures::{BytesCodec, Kit, KitClient, one};
 use crate::support::{MS, SECOND};
 
 const READ: &str = "/kit.Kit/Read";

@@ -8,7 +8,7 @@ use mainstay::idempotency::{IdempotencyConfig, Stored};
 use mainstay::{Executed, Kind};
 use tokio::time::sleep;
 
-use crate::kit::{
+use crate::fixtures::{
     Act, App, LEASE, Request, expect_rejection, just_before, kind, pay, run_ready_tasks, text,
     with_key, without_key,
 };

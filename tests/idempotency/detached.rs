@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt};
 
-use crate::kit::{
+use crate::fixtures::{
     Act, App, Request, Response, TextCapture, kind, layer_of, pay, response, run_ready_tasks, text,
     without_key,
 };

@@ -9,7 +9,7 @@ use mainstay::{Deadline, Executed, Kind};
 use tokio::time::{Instant, advance, sleep};
 use tower::{BoxError, Layer, ServiceExt};
 
-use crate::kit::{
+use crate::fixtures::{
     Act, App, LEASE, Request, Response, expect_rejection, just_before, kind, pay, run_ready_tasks,
     text, with_key,
 };

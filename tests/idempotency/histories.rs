@@ -19,8 +19,8 @@ use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt};
 
+use crate::fixtures::{CallResult, Request, Response, TestLayer, TextCapture, layer_of};
 use crate::history_log::{BODIES, Effect, HistoryLog, KEYS, TENANTS, claim_of};
-use crate::kit::{CallResult, Request, Response, TestLayer, TextCapture, layer_of};
 use crate::map_store::{Fault, MapStore, Node, Op};
 use crate::support::{SECOND, rounds, runtime, seeds};
 

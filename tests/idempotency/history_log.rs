@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use mainstay::{Executed, Rejection, StackError};
 
-use crate::kit::{CallResult, Request};
+use crate::fixtures::{CallResult, Request};
 
 /// An effect of a handler that cannot be undone.
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
 use tower::{Layer, ServiceExt};
 
-use crate::kit::{
+use crate::fixtures::{
     Act, App, LEASE, TestHandler, TextCapture, expect_rejection, kind, layer, layer_of, pay,
     run_ready_tasks, text, with_key, without_key,
 };

@@ -4,7 +4,7 @@ use mainstay::idempotency::IdempotencyConfig;
 use mainstay::{Executed, Kind};
 use tokio::time::{advance, sleep};
 
-use crate::kit::{
+use crate::fixtures::{
     Act, App, LEASE, expect_rejection, just_before, kind, pay, run_ready_tasks, text, with_key,
 };
 use crate::map_store::{Fault, MapStore, Op, State};

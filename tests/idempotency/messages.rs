@@ -11,7 +11,7 @@ use mainstay::{Error, Executed, Kind, Rejection, StackError, error};
 use tokio::time::sleep;
 use tower::{Layer, Service, ServiceExt};
 
-use crate::kit::{LEASE, run_ready_tasks};
+use crate::fixtures::{LEASE, run_ready_tasks};
 use crate::map_store::{MapStore, Node};
 use crate::support::SECOND;
 

@@ -4,7 +4,7 @@ use mainstay::Kind;
 use mainstay::idempotency::{AnyStoreHandle, Duplicates, IdempotencyConfig};
 use tokio::time::sleep;
 
-use crate::kit::{Act, App, LEASE, kind, pay, run_ready_tasks, text, with_key};
+use crate::fixtures::{Act, App, LEASE, kind, pay, run_ready_tasks, text, with_key};
 use crate::support::SECOND;
 
 fn turn(app: &App, enabled: bool) {

@@ -6,7 +6,7 @@ use mainstay::{Deadline, Executed, Kind};
 use tokio::time::{Instant, sleep};
 use tracing::Level;
 
-use crate::kit::{Act, App, kind, pay, text, with_key};
+use crate::fixtures::{Act, App, kind, pay, text, with_key};
 use crate::map_store::{Fault, Op};
 use crate::support::{Events, MS, SECOND};
 

@@ -17,7 +17,7 @@ use mainstay::{Deadline, Kind};
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, Layer, Service, ServiceExt};
 
-use crate::kit::{
+use crate::fixtures::{
     Act, App, CallResult, LEASE, Request, Response, Tenant, TestHandler, TestPrepare, TextCapture,
     kind, pay, text, with_key,
 };

@@ -13,7 +13,7 @@ use mainstay::{Deadline, Kind};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer, Service, ServiceExt};
 
-use crate::kit::{Act, App, LEASE, kind, pay, run_ready_tasks, text, with_key};
+use crate::fixtures::{Act, App, LEASE, kind, pay, run_ready_tasks, text, with_key};
 use crate::map_store::{Fault, MapStore, Op};
 use crate::support::{MS, SECOND};
 
@@ -87,9 +87,9 @@ async fn pending_claim_does_not_hold_the_inner_service() {
         app.node.always(Op::Claim, Fault::SlowReply(MS * 900));
         let inner = tower::service_fn({
             let held = Arc::clone(&held);
-            move |_: crate::kit::Request| {
+            move |_: crate::fixtures::Request| {
                 let _ = &held;
-                futures::future::pending::<crate::kit::CallResult>()
+                futures::future::pending::<crate::fixtures::CallResult>()
             }
         });
         let service = app.layer.layer(inner);

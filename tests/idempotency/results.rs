@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt};
 
-use crate::kit::{
+use crate::fixtures::{
     Act, App, LEASE, Request, Response, TestHandler, TextCapture, expect_rejection, kind, layer,
     layer_of, pay, text, without_key,
 };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay::idempotency::{Duplicates, IdempotencyConfig, MemoryStoreConfig};
 
-use crate::kit::{App, LEASE, pay, text};
+use crate::fixtures::{App, LEASE, pay, text};
 use crate::support::SECOND;
 
 #[test]

@@ -5,7 +5,9 @@ use mainstay::{Executed, Kind};
 use std::error::Error as _;
 use tokio::time::{Instant, sleep};
 
-use crate::kit::{Act, App, LEASE, expect_rejection, kind, pay, run_ready_tasks, text, with_key};
+use crate::fixtures::{
+    Act, App, LEASE, expect_rejection, kind, pay, run_ready_tasks, text, with_key,
+};
 use crate::map_store::{Fault, MapStore, Op, State};
 use crate::support::{MS, SECOND};
 

@@ -6,7 +6,7 @@ use mainstay::Executed;
 use mainstay::idempotency::{Duplicates, IdempotencyConfig, StoreDown};
 use tokio::time::sleep;
 
-use crate::kit::{Act, App, LEASE, pay, run_ready_tasks, with_key, without_key};
+use crate::fixtures::{Act, App, LEASE, pay, run_ready_tasks, with_key, without_key};
 use crate::map_store::{Fault, MapStore, Op};
 use crate::support::{Events, MS, Metrics, SECOND, runtime};
 
@@ -203,10 +203,10 @@ fn slow_release_is_not_a_lost_lease() {
 #[derive(Clone)]
 struct Broken;
 
-impl tower::Service<crate::kit::Request> for Broken {
-    type Response = crate::kit::Response;
+impl tower::Service<crate::fixtures::Request> for Broken {
+    type Response = crate::fixtures::Response;
     type Error = tower::BoxError;
-    type Future = std::future::Pending<crate::kit::CallResult>;
+    type Future = std::future::Pending<crate::fixtures::CallResult>;
 
     fn poll_ready(
         &mut self,
@@ -215,7 +215,7 @@ impl tower::Service<crate::kit::Request> for Broken {
         std::task::Poll::Ready(Err("the service is broken".into()))
     }
 
-    fn call(&mut self, _request: crate::kit::Request) -> Self::Future {
+    fn call(&mut self, _request: crate::fixtures::Request) -> Self::Future {
         std::future::pending()
     }
 }
@@ -255,7 +255,7 @@ fn telemetry_contains_no_key_scope_or_body() {
             IdempotencyConfig::at_least_once(),
             [Act::Respond, Act::Huge, Act::UntilLost, Act::Fail],
         );
-        let secret = |key: &str| crate::kit::Request {
+        let secret = |key: &str| crate::fixtures::Request {
             tenant: Some(SECRET),
             ..with_key(&format!("{SECRET}{key}"), SECRET)
         };
@@ -295,10 +295,10 @@ fn telemetry_contains_no_key_scope_or_body() {
 async fn handler_events_are_in_the_span_of_the_caller() {
     let events = Events::capture();
     let app = App::new(IdempotencyConfig::default(), []);
-    let inner = tower::service_fn(|_: crate::kit::Request| async {
+    let inner = tower::service_fn(|_: crate::fixtures::Request| async {
         sleep(SECOND).await;
         tracing::info!("at work");
-        Err::<crate::kit::Response, _>(tower::BoxError::from("done"))
+        Err::<crate::fixtures::Response, _>(tower::BoxError::from("done"))
     });
     let service = tower::Layer::layer(&app.layer, inner);
     let call = tower::ServiceExt::oneshot(service, pay());

@@ -8,7 +8,7 @@ use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt};
 
-use crate::kit::{App, pay};
+use crate::fixtures::{App, pay};
 use crate::map_store::{Fault, MapStore, Op};
 use crate::support::{MS, Metrics, SECOND, runtime};
 

@@ -7,7 +7,9 @@ use mainstay::idempotency::{Duplicates, IdempotencyConfig};
 use mainstay::{Deadline, Executed, Kind};
 use tokio::time::{Instant, sleep};
 
-use crate::kit::{Act, App, LEASE, expect_rejection, kind, pay, run_ready_tasks, text, with_key};
+use crate::fixtures::{
+    Act, App, LEASE, expect_rejection, kind, pay, run_ready_tasks, text, with_key,
+};
 use crate::map_store::{Fault, MapStore, Op};
 use crate::support::{MS, SECOND};
 

@@ -6,7 +6,7 @@ use mainstay::context::Field;
 use mainstay::http::KeyHeader;
 use mainstay::idempotency::ClientKey;
 
-use super::kit::key;
+use super::fixtures::key;
 use crate::support::{Body, full};
 
 fn with(method: Method, path: &str, keys: &[&[u8]]) -> Request<Body> {

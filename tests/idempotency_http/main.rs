@@ -6,10 +6,10 @@ mod client;
 #[path = "../support/connection.rs"]
 mod connection;
 mod failures;
+mod fixtures;
 mod handler;
 mod inner;
 mod keys;
-mod kit;
 mod outages;
 mod placements;
 mod replies;
@@ -21,8 +21,8 @@ mod streams;
 #[path = "../support/mod.rs"]
 pub mod support;
 #[expect(dead_code, reason = "the channel does not fail here")]
-#[path = "../tonic_kit/mod.rs"]
-mod tonic_kit;
+#[path = "../tonic_fixtures/mod.rs"]
+mod tonic_fixtures;
 mod tonic_stack;
 mod upgrade;
 mod uploads;

@@ -18,7 +18,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer as _, Service, ServiceExt as _, service_fn};
 
 use super::app::{RunCounter, layer, send, store, with_key};
-use super::tonic_kit::{Kit, KitClient};
+use super::tonic_fixtures::{Kit, KitClient};
 use crate::support::MS;
 
 /// Passes each request to `server`. With `is_lossy`, the first response to each key is lost.

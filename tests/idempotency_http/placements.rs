@@ -29,7 +29,7 @@ use tower::{Layer as _, Service as _, ServiceExt as _, service_fn};
 
 use super::app::{RunCounter, layer, send, store, with_key};
 use super::connection::connection;
-use super::tonic_kit::{Kit, one};
+use super::tonic_fixtures::{Kit, one};
 use super::tonic_stack::client;
 use crate::support::{Events, SECOND};
 

@@ -8,7 +8,7 @@ use mainstay::http::{RecordResponse, Verdict};
 use mainstay::idempotency::{Capture, Disposition};
 use tower::BoxError;
 
-use super::kit::{Reply, STREAMING, Step, capture, data, drain, streamed, trailers};
+use super::fixtures::{Reply, STREAMING, Step, capture, data, drain, streamed, trailers};
 use crate::support::Body;
 
 fn rule() -> RecordResponse<ResultPolicy> {

@@ -8,7 +8,7 @@ use mainstay::http::{KeyHeader, ReadBody, RecordResponse};
 use mainstay::idempotency::{Capture, Fingerprint, Hasher, Prepare, Unfit};
 use tower::BoxError;
 
-use super::kit::{Reply, Step, bytes, data, drain, key, request, streamed, trailers, unread};
+use super::fixtures::{Reply, Step, bytes, data, drain, key, request, streamed, trailers, unread};
 use crate::support::{Body, full};
 
 async fn read(

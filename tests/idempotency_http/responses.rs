@@ -9,7 +9,9 @@ use mainstay::idempotency::{Capture, Disposition, Stored, Tombstone};
 use mainstay::{Executed, Kind, Rejection};
 use tower::BoxError;
 
-use super::kit::{Reply, Step, TOO_LARGE, bytes, capture, data, drain, replay, streamed, trailers};
+use super::fixtures::{
+    Reply, Step, TOO_LARGE, bytes, capture, data, drain, replay, streamed, trailers,
+};
 use crate::support::{Body, full};
 
 fn rule() -> RecordResponse {

@@ -8,7 +8,7 @@ use mainstay::http::{RecordResponse, Verdict};
 use mainstay::idempotency::Disposition;
 use tokio::time::Instant;
 
-use super::kit::{
+use super::fixtures::{
     STREAMING, Step, TOO_LARGE, bytes, capture, data, drain, streamed, trailers, unread,
 };
 use crate::support::{Body, Broken, SECOND, full};

@@ -18,7 +18,7 @@ use tonic::{Code, Response, Status};
 use tower::ServiceBuilder;
 
 use super::connection::connection;
-use super::tonic_kit::{Kit, KitClient, Replies, many, one};
+use super::tonic_fixtures::{Kit, KitClient, Replies, many, one};
 use crate::support::SECOND;
 
 /// Returns the response of a method. `number` counts all runs.

@@ -23,7 +23,7 @@ use tower::load_shed::error::Overloaded;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use super::app::{RunCounter, send, store, with_key};
-use super::tonic_kit::{Kit, KitClient, one};
+use super::tonic_fixtures::{Kit, KitClient, one};
 use crate::support::SECOND;
 
 /// Runs `$test` with each of the three layers, which `$between` creates.

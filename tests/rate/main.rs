@@ -2,6 +2,7 @@
 
 mod admission;
 mod changes;
+mod dry_run;
 mod fairness;
 mod http;
 mod keys;
@@ -11,7 +12,6 @@ mod slow_store;
 #[path = "../support/mod.rs"]
 pub mod support;
 mod telemetry;
-mod trial;
 mod waits;
 
 use mainstay::Rejection;

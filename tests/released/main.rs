@@ -4,9 +4,9 @@
 
 mod exchanges;
 mod hashes;
-mod mended;
 mod tokens;
 mod toml;
+mod upgrade_steps;
 mod values;
 
 use std::fmt::Debug;

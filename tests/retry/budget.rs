@@ -12,7 +12,7 @@ use mainstay::{Failure, Outcome, Ratio};
 use tokio::time::Instant;
 use tower::{Layer, ServiceExt};
 
-use crate::kit::*;
+use crate::fixtures::*;
 use crate::stops::stops;
 use crate::support::MS;
 

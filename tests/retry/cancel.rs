@@ -10,7 +10,7 @@ use mainstay::{Attempt, Failure, Outcome};
 use tower::limit::{ConcurrencyLimit, ConcurrencyLimitLayer};
 use tower::{Layer, Service, ServiceExt};
 
-use crate::kit::*;
+use crate::fixtures::*;
 use crate::support::{MS, Metrics, SECOND};
 use crate::telemetry::counted_outcomes;
 

@@ -3,8 +3,8 @@
 mod budget;
 mod cancel;
 mod files;
+mod fixtures;
 mod histories;
-mod kit;
 mod nested;
 mod readiness;
 mod schedules;

@@ -4,7 +4,7 @@ use mainstay::retry::{Nested, RetryConfig, Stop};
 use mainstay::{Attempt, Failure};
 use tower::{Layer, ServiceExt};
 
-use crate::kit::*;
+use crate::fixtures::*;
 use crate::stops::stops;
 use crate::support::MS;
 

@@ -11,7 +11,7 @@ use tower::limit::ConcurrencyLimitLayer;
 use tower::{BoxError, Layer, Service, ServiceBuilder, ServiceExt};
 use tower_test::mock::{self, Handle, Mock};
 
-use crate::kit::*;
+use crate::fixtures::*;
 use crate::stops::stops;
 use crate::support::{MS, SECOND};
 

@@ -10,7 +10,7 @@ use mainstay::{
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::kit::*;
+use crate::fixtures::*;
 use crate::support::{MS, SECOND};
 
 /// Returns the stops that were counted, with their numbers.

@@ -5,7 +5,7 @@ use mainstay::{Failure, Name, Outcome, Ratio};
 use tokio::time::timeout;
 use tower::{Layer, ServiceExt};
 
-use crate::kit::*;
+use crate::fixtures::*;
 use crate::support::{Events, MS, Metrics, SECOND};
 
 /// Returns the outcomes that `mainstay_calls_total` has counted, with their numbers.

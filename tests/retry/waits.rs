@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tower::{Layer, Service, ServiceExt};
 
-use crate::kit::*;
+use crate::fixtures::*;
 use crate::support::{MS, SECOND};
 
 async fn times(config: RetryConfig, server: Server) -> Vec<Duration> {

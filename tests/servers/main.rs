@@ -1,7 +1,7 @@
 //! `Stack::server` under slow callers, long work and overload.
 
 mod bodies;
-mod cures;
+mod compile_error_fixes;
 mod handlers;
 mod lag;
 mod limits;

@@ -1,6 +1,7 @@
 //! Health checks, the status page and the shutdown, over a real loopback server.
 
 mod checks;
+mod dry_run;
 mod growth;
 mod layers;
 mod page;
@@ -10,4 +11,3 @@ mod recent;
 mod server;
 mod shutdown;
 mod stream;
-mod trial;

@@ -1,9 +1,9 @@
 //! Tests of the timeout's public API.
 
 mod deadlines;
-mod endings;
 mod limits;
 mod metrics;
+mod outcomes;
 #[path = "../support/mod.rs"]
 pub mod support;
 

@@ -5,7 +5,7 @@ use mainstay::trace::{
 };
 use tower::ServiceBuilder;
 
-use crate::kit::*;
+use crate::fixtures::*;
 
 fn incoming() -> Request {
     request([

@@ -9,7 +9,7 @@ use mainstay::trace::{
 use mainstay::{Rng, trace::TraceServerLayer};
 use tower::{ServiceBuilder, ServiceExt};
 
-use crate::kit::*;
+use crate::fixtures::*;
 
 fn client() -> TraceClientLayer {
     TraceClientLayer::new("peer")

@@ -2,7 +2,7 @@
 
 mod boundary;
 mod client;
-mod kit;
+mod fixtures;
 mod off;
 mod page;
 mod sampling;

@@ -6,7 +6,7 @@ use mainstay::trace::{
 };
 use tower::{Layer, ServiceExt};
 
-use crate::kit::{PARENT, Request, handler, parent, request, through};
+use crate::fixtures::{PARENT, Request, handler, parent, request, through};
 
 fn turn(handle: &TraceHandle, enabled: bool) {
     let config = TraceConfig::default().enabled(enabled);

@@ -6,7 +6,7 @@ use mainstay::trace::{
 use mainstay::{Ratio, Rng, trace::ByRatio};
 use tower::{Layer, ServiceBuilder};
 
-use crate::kit::*;
+use crate::fixtures::*;
 
 /// The decision of OpenTelemetry's default sampler, which is parent-based, for these headers.
 fn is_recorded(seen: &Seen) -> bool {

@@ -13,7 +13,7 @@ use mainstay::trace::{
 };
 use tower::{Layer, ServiceBuilder, ServiceExt};
 
-use crate::kit::*;
+use crate::fixtures::*;
 
 fn root() -> TraceContext {
     TraceContext::root(&Rng::thread())

@@ -6,7 +6,7 @@ use mainstay::trace::{
 };
 use tower::{Layer, Service, ServiceBuilder, ServiceExt};
 
-use crate::kit::*;
+use crate::fixtures::*;
 
 #[tokio::test]
 async fn valid_context_is_attached_current_and_canonical() {

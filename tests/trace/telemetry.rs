@@ -10,7 +10,7 @@ use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Dispatch, Event, Level, Metadata, Subscriber};
 
-use crate::kit::*;
+use crate::fixtures::*;
 
 /// Stores the values that are recorded on its only span, which is always current.
 #[derive(Clone)]

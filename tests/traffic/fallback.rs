@@ -1,9 +1,9 @@
 //! A fallback responds to every GET of the generated traffic, and changes no request to the
 //! service.
 
-use crate::drawn::seeds;
 use crate::generated::clients::{FALLBACK, RECOMMENDED};
 use crate::generated::{generate, run};
+use crate::generated_scenarios::seeds;
 use crate::lab::in_parallel;
 
 #[test]

@@ -9,10 +9,10 @@
 //!
 //! `-- --nocapture` prints the results.
 
-mod drawn;
 mod entries;
 mod fallback;
 mod generated;
+mod generated_scenarios;
 mod kinds;
 mod lab;
 mod limits;

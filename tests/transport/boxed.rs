@@ -10,7 +10,7 @@ use tower::limit::ConcurrencyLimit;
 use tower::load_shed::LoadShed;
 use tower::{BoxError, Layer, Service, ServiceExt};
 
-use crate::kit::{FAILED, NOT_SENT, NOT_SENT_UNCOUNTED, Upload, call, post};
+use crate::fixtures::{FAILED, NOT_SENT, NOT_SENT_UNCOUNTED, Upload, call, post};
 use crate::server::refusing;
 
 fn client()

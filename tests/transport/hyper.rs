@@ -12,7 +12,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use mainstay::{Executed, Failure, Outcome, transport};
 use tokio::net::TcpStream;
 
-use crate::kit::{Upload, get};
+use crate::fixtures::{Upload, get};
 use crate::server::{frame, serve, serve_http2};
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;

@@ -18,7 +18,7 @@ use mainstay::retry::RetryLayer;
 use tokio::net::TcpStream;
 use tower::{Layer, Service, ServiceExt};
 
-use crate::kit::{
+use crate::fixtures::{
     FAILED, IGNORED, NOT_SENT, NOT_SENT_UNCOUNTED, Seen, Upload, broken_post, call, get, post,
     recovered, retries,
 };

@@ -2,9 +2,9 @@
 //! socket, then checks the number of attempts and the counts of the circuit breaker.
 
 mod boxed;
+mod fixtures;
 mod hyper;
 mod hyper_util;
-mod kit;
 mod reqwest;
 mod server;
 mod tonic;

@@ -18,7 +18,7 @@ use reqwest::{Client, ClientBuilder};
 use tokio::net::TcpListener;
 use tower::{ServiceBuilder, ServiceExt};
 
-use crate::kit::{
+use crate::fixtures::{
     FAILED, IGNORED, NOT_SENT, REDIRECTED, Seen, Upload, broken_post, call_by, get, post, recovered,
 };
 use crate::server::{

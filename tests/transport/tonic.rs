@@ -9,7 +9,7 @@ use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint};
 use tower::{ServiceBuilder, ServiceExt};
 
-use crate::kit::{
+use crate::fixtures::{
     FAILED, IGNORED, NOT_SENT, Seen, Upload, broken_post, post, recovered, retries, seen,
 };
 use crate::server::{

@@ -12,7 +12,7 @@ use mainstay::test_util::drop_at_every_poll;
 use tokio::task::yield_now;
 use tokio::time::{Instant, advance, sleep, timeout};
 
-use super::kit::{Behavior, GRAIN, Op, election, settle, state_name, timing};
+use super::fixtures::{Behavior, GRAIN, Op, election, settle, state_name, timing};
 use crate::support::{MS, SECOND};
 
 #[tokio::test(start_paused = true)]
@@ -265,7 +265,7 @@ async fn campaign_dropped_at_any_poll_releases_everything() {
         .await;
         assert!(polls >= 2, "the campaign waits at least for the driver");
         sleep(10 * SECOND).await;
-        server.state().acquires = super::kit::Script::new();
+        server.state().acquires = super::fixtures::Script::new();
         assert!(!server.is_held(), "{script:?}");
         assert!(
             server.state().holder.is_none(),

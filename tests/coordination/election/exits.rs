@@ -9,7 +9,7 @@ use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use tokio::runtime::Builder;
 use tokio::time::sleep;
 
-use super::kit::{Behavior, LeaseServer};
+use super::fixtures::{Behavior, LeaseServer};
 use crate::support::{MS, SECOND};
 
 include!("once_page.rs");

@@ -9,8 +9,8 @@ use futures::FutureExt as _;
 use mainstay::coordination::{BootClock, ElectionConfig, LeaderElection, Resigned, Term};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::kit::{Behavior, GRAIN, LeaseServer, Op, election, settle};
-use crate::kit::token;
+use super::fixtures::{Behavior, GRAIN, LeaseServer, Op, election, settle};
+use crate::fixtures::token;
 use crate::support::{MS, SECOND};
 
 #[tokio::test(start_paused = true)]

@@ -11,8 +11,8 @@ use mainstay::coordination::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::kit::{Behavior, GRAIN, LeaseServer, Op, election, settle};
-use crate::kit::token;
+use super::fixtures::{Behavior, GRAIN, LeaseServer, Op, election, settle};
+use crate::fixtures::token;
 use crate::support::{MS, SECOND};
 
 const HOLD: Duration = Duration::from_secs(30);

@@ -1,13 +1,13 @@
 //! Elections over a scripted lease store.
 
 mod campaigns;
-mod endings;
 mod exits;
+mod fixtures;
 mod guards;
 mod jobs;
-mod kit;
 mod model;
 mod seals;
+mod stopping;
 mod telemetry;
 mod terms;
 mod threads;

@@ -11,8 +11,8 @@ use mainstay::coordination::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::kit::{Behavior, LeaseServer};
-use crate::kit::SkewedClock;
+use super::fixtures::{Behavior, LeaseServer};
+use crate::fixtures::SkewedClock;
 use crate::support::{MS, SECOND, rounds, runtime, seeds};
 
 const RUNS: u64 = 100;

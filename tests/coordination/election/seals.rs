@@ -11,8 +11,8 @@ use mainstay::coordination::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::kit::{Behavior, GRAIN, LeaseServer, Op, changes, settle, state_name};
-use crate::kit::token;
+use super::fixtures::{Behavior, GRAIN, LeaseServer, Op, changes, settle, state_name};
+use crate::fixtures::token;
 use crate::support::{MS, SECOND};
 
 #[derive(Clone, Copy, Debug)]

@@ -3,7 +3,7 @@
 use mainstay::coordination::{ElectionConfig, FencingToken, LeaderElection, TokioClock, Unsealed};
 use tokio::time::sleep;
 
-use super::kit::{Behavior, LeaseServer, settle};
+use super::fixtures::{Behavior, LeaseServer, settle};
 use crate::support::{Events, Metrics, SECOND};
 
 /// The metrics of the election `billing`.

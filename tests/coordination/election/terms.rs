@@ -6,8 +6,10 @@ use std::time::Duration;
 use mainstay::coordination::{ElectionConfig, LeaderElection, LeaseGuard, ManualClock};
 use tokio::time::{Instant, advance, sleep};
 
-use super::kit::{Behavior, GRAIN, LeaseServer, Op, changes, election, settle, state_name, timing};
-use crate::kit::SkewedClock;
+use super::fixtures::{
+    Behavior, GRAIN, LeaseServer, Op, changes, election, settle, state_name, timing,
+};
+use crate::fixtures::SkewedClock;
 use crate::support::{MS, SECOND};
 
 /// Returns the time from `start` until work under the term is dropped.

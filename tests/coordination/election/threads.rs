@@ -15,8 +15,8 @@ use mainstay::coordination::{
 
 use tokio::runtime::Builder;
 
-use super::kit::{LeaseServer, state_name};
-use crate::kit::token;
+use super::fixtures::{LeaseServer, state_name};
+use crate::fixtures::token;
 use crate::support::MS;
 
 /// A ttl of 12 ms, of which the last 3 are the margin. The driver wakes every few milliseconds of

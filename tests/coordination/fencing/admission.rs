@@ -11,8 +11,8 @@ use mainstay::test_util::{Probe, Token};
 use mainstay::{Executed, Kind, error};
 use tower::{BoxError, Layer, ServiceBuilder, ServiceExt};
 
-use super::kit::{call, kind, ledger, request_of_term, request_with, resource};
-use crate::kit::token;
+use super::fixtures::{call, kind, ledger, request_of_term, request_with, resource};
+use crate::fixtures::token;
 use crate::support::rejection;
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 //! The fencing layer: admission, waits, permits and responses.
 
 mod admission;
-mod endings;
-mod kit;
+mod cleanup;
+mod fixtures;
 mod responses;
 mod telemetry;
 mod terms;

@@ -14,8 +14,8 @@ use mainstay::{Classify, Error, Executed, Kind, Outcome, Pushback, Rejection, er
 use serde_json::{Value, json};
 use tower::{Layer, ServiceBuilder, ServiceExt, service_fn};
 
-use super::kit::{request_of_term, request_with};
-use crate::kit::token;
+use super::fixtures::{request_of_term, request_with};
+use crate::fixtures::token;
 
 const WAIT: Duration = Duration::from_millis(1500);
 

@@ -4,7 +4,7 @@ use mainstay::Name;
 use mainstay::coordination::{FencingGate, FencingLayer, OnMissing};
 use mainstay::test_util::{Act, Stepper};
 
-use super::kit::{Ordered, call, ledger, request_of_term, request_with, resource};
+use super::fixtures::{Ordered, call, ledger, request_of_term, request_with, resource};
 use crate::support::{Events, Metrics};
 
 #[tokio::test(start_paused = true)]

@@ -14,8 +14,8 @@ use mainstay::test_util::{Act, Readiness, Stepper};
 use mainstay::{Deadline, Executed, Kind};
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt};
 
-use super::kit::{Ordered, call, kind, ledger, request_of_term, resource};
-use crate::kit::token;
+use super::fixtures::{Ordered, call, kind, ledger, request_of_term, resource};
+use crate::fixtures::token;
 use crate::support::rejection;
 
 #[tokio::test(start_paused = true)]

@@ -5,8 +5,8 @@ use mainstay::coordination::{LeaderConfig, LeaderLayer, ManualClock, ManualSeat,
 use mainstay::{Executed, Kind};
 use tower::{Layer, Service, ServiceExt};
 
-use super::kit::{NOT_LEADER, fixture, rejection_details, timing, with, with_manual_clock};
-use crate::kit::token;
+use super::fixtures::{NOT_LEADER, fixture, rejection_details, timing, with, with_manual_clock};
+use crate::fixtures::token;
 use crate::support::{MS, Message, NS, rejection};
 
 #[tokio::test(start_paused = true)]

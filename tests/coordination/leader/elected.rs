@@ -14,8 +14,10 @@ use mainstay::test_util::{Act, Watch};
 use mainstay::{Executed, Kind};
 use tokio::time::{Instant, sleep};
 
-use super::kit::{Fixture, LEADERSHIP_LOST, NOT_LEADER, Stack, over, rejection_details, timing};
-use crate::kit::token;
+use super::fixtures::{
+    Fixture, LEADERSHIP_LOST, NOT_LEADER, Stack, over, rejection_details, timing,
+};
+use crate::fixtures::token;
 use crate::support::MS;
 
 /// The single lease that all nodes compete for.

@@ -10,10 +10,10 @@ use mainstay::{Error, Executed, Kind, error};
 use tokio::time::{Instant, advance, sleep};
 use tower::{Layer, Service, ServiceExt, service_fn};
 
-use super::kit::{
+use super::fixtures::{
     LEADERSHIP_LOST, NOT_LEADER, fixture, rejection_details, timing, with_manual_clock,
 };
-use crate::kit::token;
+use crate::fixtures::token;
 use crate::support::{MS, Message};
 
 #[tokio::test(start_paused = true)]

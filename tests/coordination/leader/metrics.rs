@@ -7,8 +7,8 @@ use mainstay::Name;
 use mainstay::coordination::{LeaderConfig, LeaderLayer, ManualSeat, TokioClock};
 use mainstay::test_util::{Act, Readiness};
 
-use super::kit::{fixture, over, timing};
-use crate::kit::token;
+use super::fixtures::{fixture, over, timing};
+use crate::fixtures::token;
 use crate::support::{MS, Metrics};
 
 /// Returns the changes since the last call, with the full names of the metrics.

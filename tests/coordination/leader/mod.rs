@@ -4,7 +4,7 @@ mod admission;
 #[path = "../../support/connection.rs"]
 mod connection;
 mod elected;
-mod kit;
+mod fixtures;
 mod loss;
 mod metrics;
 mod off;
@@ -13,6 +13,6 @@ mod readiness;
 mod rpc;
 mod stacks;
 #[expect(dead_code, reason = "a server alone needs no more")]
-#[path = "../../tonic_kit/mod.rs"]
-mod tonic_kit;
+#[path = "../../tonic_fixtures/mod.rs"]
+mod tonic_fixtures;
 mod web;

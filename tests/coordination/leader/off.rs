@@ -4,8 +4,8 @@ use mainstay::coordination::{FencingToken, LeaderConfig, NodeId, Term, TokioCloc
 use mainstay::test_util::Act;
 use tower::ServiceExt;
 
-use super::kit::{LEADERSHIP_LOST, NOT_LEADER, fixture, rejection_details, with};
-use crate::kit::token;
+use super::fixtures::{LEADERSHIP_LOST, NOT_LEADER, fixture, rejection_details, with};
+use crate::fixtures::token;
 use crate::support::Message;
 
 #[tokio::test(start_paused = true)]

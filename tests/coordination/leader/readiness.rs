@@ -10,8 +10,8 @@ use mainstay::test_util::{Act, CountingWaker, Readiness, drop_at_every_poll};
 use mainstay::{Error, error};
 use tower::{Layer, Service, service_fn};
 
-use super::kit::{LEADERSHIP_LOST, NOT_LEADER, fixture, rejection_details, timing};
-use crate::kit::token;
+use super::fixtures::{LEADERSHIP_LOST, NOT_LEADER, fixture, rejection_details, timing};
+use crate::fixtures::token;
 use crate::support::{MS, Message};
 
 #[tokio::test(start_paused = true)]

@@ -11,9 +11,9 @@ use tonic::transport::{Channel, Server};
 use tonic::{Code, Status};
 
 use super::connection::connection;
-use super::kit::timing;
-use super::tonic_kit::{Kit, KitClient, one};
-use crate::kit::token;
+use super::fixtures::timing;
+use super::tonic_fixtures::{Kit, KitClient, one};
+use crate::fixtures::token;
 use crate::support::MS;
 
 /// A service that returns its term. The method name is the delay in milliseconds.

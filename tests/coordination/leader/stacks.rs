@@ -16,8 +16,8 @@ use serde_json::Value;
 use tokio::time::sleep;
 use tower::{ServiceBuilder, ServiceExt};
 
-use super::kit::timing;
-use crate::kit::token;
+use super::fixtures::timing;
+use crate::fixtures::token;
 use crate::support::MS;
 
 async fn charge(app: &Router) -> (StatusCode, Value) {

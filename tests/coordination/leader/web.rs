@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 use tower::{ServiceBuilder, ServiceExt};
 
-use super::kit::timing;
-use crate::kit::token;
+use super::fixtures::timing;
+use crate::fixtures::token;
 use crate::support::MS;
 
 fn seat() -> ManualSeat {

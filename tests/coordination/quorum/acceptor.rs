@@ -12,8 +12,8 @@ use mainstay::coordination::{
 use mainstay::test_util::Stepper;
 use tower::ServiceExt;
 
-use super::kit::*;
-use crate::kit::token;
+use super::fixtures::*;
+use crate::fixtures::token;
 
 #[tokio::test(start_paused = true)]
 async fn request_for_other_resource_is_rejected() {

@@ -3,7 +3,7 @@
 use mainstay::coordination::{LeaseStore, QuorumLease, RenewError};
 use mainstay::test_util::Stepper;
 
-use super::kit::*;
+use super::fixtures::*;
 use crate::support::MS;
 
 /// Three acceptors and two nodes. Messages are slow, so that calls are pending often.

@@ -15,8 +15,8 @@ use mainstay::{Name, Rng};
 use tokio::time::{Instant, sleep};
 use tower::{Service, ServiceExt};
 
-use super::kit::{Broken, TransportError};
-use crate::kit::SkewedClock;
+use super::fixtures::{Broken, TransportError};
+use crate::fixtures::SkewedClock;
 use crate::support::{MS, runtime, seeds};
 
 const TTL: Duration = Duration::from_millis(400);
@@ -159,7 +159,7 @@ async fn contend(seed: u64) -> usize {
     let name = Name::from("fight");
     let acceptors: Vec<_> = (0..count)
         .map(|id| {
-            let store = super::kit::store();
+            let store = super::fixtures::store();
             AcceptorService::new(name.clone(), AcceptorId(id), timing, store, rate())
         })
         .collect();

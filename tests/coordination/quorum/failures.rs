@@ -12,8 +12,8 @@ use mainstay::test_util::Stepper;
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt;
 
-use super::kit::*;
-use crate::kit::token;
+use super::fixtures::*;
+use crate::fixtures::token;
 use crate::support::MS;
 
 fn source_of(error: &AcquireError) -> String {

@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep};
 
 use tower::ServiceExt;
 
-use super::kit::*;
-use crate::kit::token;
+use super::fixtures::*;
+use crate::fixtures::token;
 use crate::support::MS;
 
 /// Campaigns until the lease is granted, as an election does.

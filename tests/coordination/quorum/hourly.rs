@@ -7,7 +7,7 @@ use mainstay::Rng;
 use mainstay::coordination::ElectionConfig;
 use tokio::time::{sleep, timeout};
 
-use super::kit::{Behaviour, Link, Net, RESOURCE, config};
+use super::fixtures::{Behaviour, Link, Net, RESOURCE, config};
 use crate::support::{MS, SECOND};
 
 include!("hourly_page.rs");

@@ -11,8 +11,8 @@ use mainstay::coordination::{
 };
 use tokio::time::advance;
 
-use super::kit::*;
-use crate::kit::{SkewedClock, token};
+use super::fixtures::*;
+use crate::fixtures::{SkewedClock, token};
 use crate::support::MS;
 
 #[tokio::test(start_paused = true)]

@@ -11,7 +11,7 @@ use mainstay::coordination::{ElectionConfig, LeaderElection, NodeId, QuorumLease
 use tokio::time::sleep;
 use tower::{ServiceExt as _, service_fn};
 
-use super::kit::*;
+use super::fixtures::*;
 use crate::support::{MS, rounds, seeds};
 
 const HOLD: Duration = Duration::from_secs(30);

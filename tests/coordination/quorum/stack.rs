@@ -11,7 +11,7 @@ use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use tokio::time::{Instant, sleep};
 use tower::ServiceBuilder;
 
-use super::kit::*;
+use super::fixtures::*;
 use crate::support::MS;
 
 /// The timeout of a call. It is below a tenth of the ttl, after which the request would be sent

@@ -5,7 +5,7 @@ use mainstay::test_util::Stepper;
 use tokio::time::sleep;
 use tower::ServiceExt;
 
-use super::kit::*;
+use super::fixtures::*;
 use crate::support::Metrics;
 
 #[tokio::test(start_paused = true)]

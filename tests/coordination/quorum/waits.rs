@@ -13,7 +13,7 @@ use mainstay::coordination::{
 use mainstay::test_util::{Stepper, drop_at_every_poll};
 use tower::{Service, ServiceExt};
 
-use super::kit::*;
+use super::fixtures::*;
 use crate::support::MS;
 
 /// The maximum number of waiting requests at one acceptor.

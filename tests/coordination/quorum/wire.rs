@@ -4,7 +4,7 @@ use mainstay::coordination::protocol::{Ask, Message, Prepare, Release};
 use mainstay::coordination::{LeaseRequest, LeaseResponse};
 use serde_json::{from_str, json, to_value};
 
-use super::kit::*;
+use super::fixtures::*;
 use crate::support::MS;
 
 #[test]

@@ -15,7 +15,7 @@ use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Deadline, Executed, Kind, StackError, error};
 use tower::{BoxError, Layer, ServiceBuilder, ServiceExt, service_fn};
 
-use super::kit::{Server, Then, breaker, chain, counts, hyper, rejection, respond, stalling};
+use super::fixtures::{Server, Then, breaker, chain, counts, hyper, rejection, respond, stalling};
 use crate::support::{Body, Broken, SECOND, data, frames, full, trailers};
 
 const WHOLE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\nconnection: close\r\n\r\nhello";

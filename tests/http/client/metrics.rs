@@ -8,7 +8,7 @@ use mainstay::http::{CollectBodyLayer, UploadBody};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use super::kit::{paced, respond, stalling};
+use super::fixtures::{paced, respond, stalling};
 use crate::support::{Body, Broken, Metrics, SECOND, data, frames, full};
 
 #[tokio::test(start_paused = true)]

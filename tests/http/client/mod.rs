@@ -1,8 +1,8 @@
 //! Bodies in a client's stack: responses that stall or are interrupted, and long uploads.
 
+mod breaker_outcomes;
 mod downloads;
-mod kit;
+mod fixtures;
 mod metrics;
-mod settles;
 mod stalls;
 mod uploads;

@@ -17,7 +17,7 @@ use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Deadline, Error, Kind, Rejection, error};
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt};
 
-use super::kit::{Server, Then, hyper, rejection};
+use super::fixtures::{Server, Then, hyper, rejection};
 use crate::support::SECOND;
 
 /// The response headers, and 2 of 10 bytes of the body.

@@ -13,7 +13,7 @@ use mainstay::{Deadline, Executed, Kind, Rejection, error};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 
-use super::kit::{Server, Then, breaker, counts, hyper, paced, rejection, stalling};
+use super::fixtures::{Server, Then, breaker, counts, hyper, paced, rejection, stalling};
 use crate::support::{Body, SECOND, data, frames, full};
 
 /// The limit of an attempt, and the idle limit of an upload.

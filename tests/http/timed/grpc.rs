@@ -14,7 +14,7 @@ use mainstay::deadline::Cover;
 use mainstay::grpc::{CoverStream, CoveredStream};
 use tokio::time::{Instant, advance};
 
-use super::kit::{Broken, Item, assert_on_time, next, paced, read, seen, silent};
+use super::fixtures::{Broken, Item, assert_on_time, next, paced, read, seen, silent};
 use crate::support::{MS, SECOND, data, trailers};
 
 fn cover<B: Body>(body: B, left: Duration) -> Pin<Box<CoveredStream<B>>> {
@@ -85,7 +85,7 @@ async fn completed_stream_keeps_its_own_status() {
     assert!(next(&mut body).await.is_some());
     advance(60 * SECOND).await;
     assert!(
-        super::kit::poll(&mut body).is_pending(),
+        super::fixtures::poll(&mut body).is_pending(),
         "no second status follows"
     );
 

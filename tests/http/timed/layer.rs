@@ -15,7 +15,7 @@ use mainstay::{Deadline, Error, Kind, error};
 use tokio::time::{Instant, advance};
 use tower::{Layer, Service, ServiceBuilder, ServiceExt, service_fn};
 
-use super::kit::{
+use super::fixtures::{
     Broken, NEVER, assert_on_time, assert_over, config, paced, read, rejection, silent,
 };
 use crate::support::{SECOND, data};
@@ -218,7 +218,7 @@ async fn clone_of_the_layer_shares_its_settings() {
 /// The limits also apply to request bodies.
 #[tokio::test(start_paused = true)]
 async fn slow_upload_is_ended_by_total() {
-    let limits = super::kit::limits(SECOND, SECOND, 10 * SECOND);
+    let limits = super::fixtures::limits(SECOND, SECOND, 10 * SECOND);
     let reads = service_fn(|request: Request<TimedBody<_>>| async {
         let mut body = Box::pin(request.into_body());
         Ok::<_, Infallible>(read(&mut body).await)

@@ -10,7 +10,7 @@ use mainstay::http::{BodyLimits, BodyTimeoutConfig, TimedBody};
 use mainstay::{Deadline, Executed, Kind};
 use tokio::time::{Instant, advance};
 
-use super::kit::{
+use super::fixtures::{
     Broken, NEARLY, NEVER, assert_on_time, assert_over, config, limits, next, paced, poll, read,
     rejection, sent, silent,
 };

@@ -12,7 +12,7 @@ use mainstay::http::{BodyTimeout, BodyTimeoutLayer, CoverBody};
 use mainstay::{Deadline, Name};
 use tower::{Layer, ServiceExt, service_fn};
 
-use super::kit::{
+use super::fixtures::{
     Broken, NEARLY, NEVER, assert_on_time, config, limits, next, paced, poll, read, silent,
 };
 use crate::support::{MS, Metrics, SECOND, data, trailers};
@@ -128,7 +128,7 @@ async fn dropped_and_panicking_bodies_count_as_cancelled() {
     drop(body);
     assert_eq!(metrics.changes(), cancelled, "half read");
 
-    let panics = futures::stream::poll_fn(|_| -> std::task::Poll<Option<super::kit::Item>> {
+    let panics = futures::stream::poll_fn(|_| -> std::task::Poll<Option<super::fixtures::Item>> {
         panic!("this body always panics")
     });
     let mut body = call(&layer, || StreamBody::new(panics)).await;

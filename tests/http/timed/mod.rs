@@ -1,12 +1,12 @@
 //! Bodies with time limits.
 
-mod cover;
-mod endings;
+mod body_deadline;
+mod fixtures;
 mod grpc;
-mod kit;
 mod layer;
 mod limits;
 mod metrics;
 mod model;
+mod outcomes;
 mod passes;
 mod sockets;

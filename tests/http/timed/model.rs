@@ -6,7 +6,7 @@ use mainstay::http::TimedBody;
 use mainstay::{Deadline, Kind};
 use tokio::time::{Instant, sleep};
 
-use super::kit::{Item, NEVER, limits, next, rejection, sent};
+use super::fixtures::{Item, NEVER, limits, next, rejection, sent};
 use crate::support::{data, runtime};
 
 /// splitmix64 (Steele, Lea and Flood, 2014).

@@ -8,7 +8,7 @@ use mainstay::idempotency::conformance::{Report, check, check_room};
 use mainstay::idempotency::{MemoryStore, MemoryStoreConfig};
 
 use super::fault::Fault;
-use super::kit::{KEY, memory};
+use super::fixtures::{KEY, memory};
 use super::reference_store::ReferenceStore;
 use crate::map_store::MapStore;
 use crate::support::SECOND;

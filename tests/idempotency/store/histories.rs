@@ -11,7 +11,7 @@ use mainstay::idempotency::{
     StoreKey, Stored, Tombstone,
 };
 
-use super::kit::{ACQUIRED, KEY, claim, memory, record};
+use super::fixtures::{ACQUIRED, KEY, claim, memory, record};
 use super::reference_store::ReferenceStore;
 use crate::support::{rounds, seeds};
 

@@ -9,7 +9,7 @@ use mainstay::idempotency::{
     Stored, Tombstone,
 };
 
-use super::kit::{ACQUIRED, KEY, RETENTION, claim, claims, done, finishes, memory, record};
+use super::fixtures::{ACQUIRED, KEY, RETENTION, claim, claims, done, finishes, memory, record};
 
 const DEMOTED: Claimed = Claimed::Done(Stored::Tombstone(Tombstone::Demoted));
 

@@ -1,13 +1,13 @@
 //! Tests of the requirements on stores: the memory store, the conformance cases, and stores that
 //! break a single requirement.
 
-mod answers;
 mod conformance;
+mod eviction;
 mod fault;
+mod fixtures;
 mod histories;
-mod kit;
 mod limits;
 mod reference_store;
-mod room;
+mod store_impl;
 mod telemetry;
 mod waits;

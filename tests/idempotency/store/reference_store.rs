@@ -13,7 +13,7 @@ use mainstay::idempotency::{
 use tokio::time::Instant;
 
 use super::fault::Fault;
-use super::kit::{KEY, record};
+use super::fixtures::{KEY, record};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Row {

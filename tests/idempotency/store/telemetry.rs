@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mainstay::idempotency::{MemoryStore, MemoryStoreConfig, Store};
 
-use super::kit::{KEY, LEASE, RETENTION, claim, done};
+use super::fixtures::{KEY, LEASE, RETENTION, claim, done};
 use crate::support::{Metrics, runtime};
 
 #[expect(clippy::cast_precision_loss, reason = "small")]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use mainstay::idempotency::{Claim, Claimed, Fenced, MemoryStore, OnLeaseExpired, Store};
 use tokio::time::Instant;
 
-use super::kit::{ACQUIRED, LEASE, claim, claims, finishes, memory, record};
+use super::fixtures::{ACQUIRED, LEASE, claim, claims, finishes, memory, record};
 
 const LONG: Duration = Duration::from_secs(3600);
 

@@ -25,7 +25,7 @@ use tower_http::compression::CompressionLayer;
 use tower_http::cors::CorsLayer;
 
 use crate::plan::{Effects, Form, Keys, Limit, Place, Plan, Step, store};
-use crate::tonic_kit::{Kit, KitClient, one};
+use crate::tonic_fixtures::{Kit, KitClient, one};
 
 type Boxed = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 

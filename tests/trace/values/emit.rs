@@ -7,7 +7,7 @@ use mainstay::trace::{SpanId, TraceContext, TraceFlags, TraceId, TraceState};
 use proptest::prelude::*;
 
 use super::{SPAN, Traced};
-use crate::kit::{PARENT, TRACE};
+use crate::fixtures::{PARENT, TRACE};
 use crate::support::Message;
 
 fn context(flags: &str) -> TraceContext {

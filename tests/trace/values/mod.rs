@@ -14,7 +14,7 @@ mod state;
 
 use mainstay::trace::TraceContext;
 
-use crate::kit::PARENT;
+use crate::fixtures::PARENT;
 use crate::support::Message;
 
 const SPAN: &str = "b7ad6b7169203331";

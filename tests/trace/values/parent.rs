@@ -4,7 +4,7 @@ use mainstay::trace::TraceContext;
 use proptest::prelude::*;
 
 use super::{SPAN, Traced};
-use crate::kit::{PARENT, TRACE};
+use crate::fixtures::{PARENT, TRACE};
 use crate::support::Message;
 
 #[test]

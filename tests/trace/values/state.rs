@@ -4,7 +4,7 @@ use mainstay::trace::TraceState;
 use proptest::prelude::*;
 
 use super::Traced;
-use crate::kit::PARENT;
+use crate::fixtures::PARENT;
 use crate::support::Message;
 
 /// Members of equal length, including the key and `=`.

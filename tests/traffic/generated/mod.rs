@@ -1,15 +1,15 @@
 //! Scenarios that are generated from a seed, and the loss of success rate of a client in them.
 
 pub(crate) mod clients;
-mod dice;
-mod draw;
+mod generator;
+mod rng;
 mod run;
 mod server;
 pub(crate) mod traffic;
 
 use super::lab::{Remote, Request, Response, in_parallel, in_virtual_time};
 use clients::Client;
-pub(crate) use draw::generate;
+pub(crate) use generator::generate;
 pub(crate) use run::run;
 pub(crate) use traffic::Traffic;
 

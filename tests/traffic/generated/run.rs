@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tower::ServiceExt;
 
 use super::clients::Client;
-use super::dice::SplitMix;
+use super::rng::SplitMix;
 use super::server::{Item, Server};
 use super::traffic::{Arrivals, Patience, Traffic};
 use super::{Remote, Request, in_virtual_time};

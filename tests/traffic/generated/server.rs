@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, ServiceExt, service_fn};
 
-use super::dice::{SplitMix, count};
+use super::rng::{SplitMix, count};
 use super::traffic::{Traffic, Trouble};
 use super::{Remote, Request, Response};
 

@@ -1,6 +1,6 @@
 //! Scenarios in which some calls differ from the others, and chains of services.
 
-use super::situations::is_down;
+use super::scenarios::is_down;
 use super::{Call, Reply, Scenario, ms};
 
 pub(super) fn parts() -> Vec<Scenario> {

@@ -7,8 +7,8 @@ mod callers;
 mod mixed;
 pub(crate) mod random;
 mod report;
+mod scenarios;
 mod service;
-mod situations;
 pub(crate) mod stacks;
 
 use std::collections::BTreeMap;
@@ -24,8 +24,8 @@ use tower::{BoxError, ServiceExt};
 
 pub(crate) use callers::{Arrivals, Call, Callers};
 pub(crate) use report::Report;
+pub(crate) use scenarios::{Scenario, all, at_a_limit};
 pub(crate) use service::{ReceivedRequest, Reply, Service};
-pub(crate) use situations::{Scenario, all, at_a_limit};
 use stacks::Stack;
 
 pub(crate) type Request = http::Request<()>;

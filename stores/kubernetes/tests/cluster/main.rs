@@ -1,6 +1,5 @@
 //! Tests with a real kube-apiserver on etcd, which they start on 127.0.0.1.
 
-mod comeback;
 mod conformance;
 mod election;
 mod faults;
@@ -8,6 +7,7 @@ mod fields;
 mod go;
 mod link;
 mod pages;
+mod recovery;
 mod roles;
 mod server;
 mod slow;

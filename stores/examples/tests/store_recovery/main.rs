@@ -1,0 +1,40 @@
+//! The [recovery tests](mainstay_store_tests::comeback) for PostgreSQL, Redis and etcd, and a test
+//! of [a busy pool without a fault](busy_day).
+
+mod busy_day;
+mod case;
+mod drivers;
+mod etcd;
+mod postgres;
+mod redis;
+mod store_uses;
+mod tenants;
+
+use mainstay_store_tests::comeback::{self, Report};
+
+use case::{Case, Engine};
+
+/// The number of scenarios that run at the same time. They mostly wait.
+const SIDE_BY_SIDE: usize = 5;
+
+#[test]
+fn every_part_comes_back_after_a_fault() {
+    comeback::check(SIDE_BY_SIDE, SIDE_BY_SIDE, run);
+}
+
+async fn run(seed: u64) -> Option<(String, Report)> {
+    let Case {
+        engine,
+        uses,
+        scenario,
+    } = &Case::draw(seed);
+    let report = match engine {
+        Engine::Deadpool0_14 => postgres::run::<deadpool_postgres::Pool>(scenario, uses).await,
+        Engine::Deadpool0_15 => postgres::run::<deadpool_postgres_0_15::Pool>(scenario, uses).await,
+        Engine::Sqlx0_8 => postgres::run::<sqlx::PgPool>(scenario, uses).await,
+        Engine::Sqlx0_9 => postgres::run::<sqlx_0_9::PgPool>(scenario, uses).await,
+        Engine::Redis => redis::run(scenario).await,
+        Engine::Etcd => Box::pin(etcd::run(scenario)).await,
+    }?;
+    Some((format!("{engine:?}, {scenario}"), report))
+}

@@ -1,0 +1,128 @@
+//! How an election ends, and that it leaves nothing behind.
+
+use futures::FutureExt as _;
+use mainstay::coordination::{
+    CampaignError, ElectionConfig, FencingToken, LeaderElection, Resigned, TokioClock, Unsealed,
+};
+use tokio::time::{sleep, timeout};
+
+use super::fixtures::{Behavior, GRAIN, LeaseServer, changes, election, settle, state_name};
+use crate::support::{MS, SECOND, runtime};
+
+#[test]
+fn missing_runtime_is_error_and_drops_store() {
+    let server = LeaseServer::new();
+    let store = server.store(1, TokioClock::new());
+    let error = LeaderElection::new("billing", store, ElectionConfig::default()).unwrap_err();
+    assert_eq!(error.field(), "runtime");
+    assert_eq!(server.state().stores, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn election_ends_with_last_handle_despite_watch() {
+    let (election, server) = election();
+    let mut watch = election.watch();
+    let clone = election.clone();
+    drop(election);
+    settle().await;
+    assert_eq!(server.state().stores, 1);
+    drop(clone);
+    settle().await;
+    assert_eq!(server.state().stores, 0);
+    assert!(watch.changed().await.is_none());
+    assert_eq!(state_name(watch.latest()), "follower");
+}
+
+#[tokio::test(start_paused = true)]
+async fn guard_is_renewed_after_all_handles_are_dropped() {
+    let (election, server) = election();
+    let changes = changes(&election);
+    let guard = election.campaign().await.unwrap();
+    drop(election);
+    sleep(10 * SECOND).await;
+    assert!(guard.is_valid());
+    assert_eq!(guard.resign(SECOND).await, Resigned::Free);
+    settle().await;
+    assert_eq!(server.state().stores, 0);
+    assert_eq!(server.released().len(), 1);
+    let words: Vec<_> = changes.lock().unwrap().iter().map(|it| it.1).collect();
+    assert_eq!(words, ["elected", "follower", "ended"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_in_acquire_stops_all_campaigns() {
+    let (election, server) = election();
+    server.state().acquires.once(Behavior::Panic);
+    let (first, second) = tokio::join!(election.campaign(), election.campaign());
+    for ended in [first, second, election.campaign().await] {
+        assert_eq!(ended.unwrap_err(), CampaignError::Stopped);
+    }
+    assert_eq!(server.state().stores, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_in_renew_ends_term() {
+    let (election, server) = election();
+    let changes = changes(&election);
+    server.state().renewals.once(Behavior::Panic);
+    let guard = election.campaign().await.unwrap();
+    let waiting = election.campaign();
+    let (lost, waited) = tokio::join!(guard.run(std::future::pending::<()>()), waiting);
+    assert!(lost.is_err());
+    assert_eq!(waited.unwrap_err(), CampaignError::Stopped);
+    assert!(!guard.is_valid());
+    let resigned = timeout(GRAIN, guard.resign(SECOND)).await;
+    assert_eq!(resigned, Ok(Resigned::Pending), "the lease is not released");
+    settle().await;
+    let words: Vec<_> = changes.lock().unwrap().iter().map(|it| it.1).collect();
+    assert_eq!(words, ["elected", "lost", "ended"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_in_release_stops_waiting_callers() {
+    let (election, server) = election();
+    server.state().releases.once(Behavior::Panic);
+    let guard = election.campaign().await.unwrap();
+    let waiting = election.campaign();
+    let (resigned, waited) = tokio::join!(guard.resign(SECOND), waiting);
+    assert_eq!(resigned, Resigned::Pending);
+    assert_eq!(waited.unwrap_err(), CampaignError::Stopped);
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_in_seal_ends_election() {
+    let server = LeaseServer::new();
+    let store = server.store(1, TokioClock::new());
+    let seal = |_: FencingToken| async { panic!("on purpose") as Result<(), Unsealed> };
+    let config = ElectionConfig::default().sealing(seal);
+    let election = LeaderElection::new("billing", store, config).unwrap();
+    let ended = election.campaign().await.unwrap_err();
+    assert_eq!(ended, CampaignError::Stopped);
+    assert_eq!(state_name(&election.leadership()), "follower");
+}
+
+#[test]
+fn runtime_shutdown_ends_term_and_campaigns() {
+    let (ending, other) = (runtime(), runtime());
+    let (election, server, guard) = ending.block_on(async {
+        let (election, server) = election();
+        let guard = election.campaign().await.unwrap();
+        (election, server, guard)
+    });
+    let mut watch = election.watch();
+    let waiting = election.campaign();
+    let mut waiting = Box::pin(waiting);
+    assert!(waiting.as_mut().now_or_never().is_none());
+    assert!(guard.is_valid());
+    drop(ending);
+    assert!(!guard.is_valid());
+    assert_eq!(state_name(watch.latest()), "lost");
+    assert_eq!(server.state().stores, 0);
+    other.block_on(async {
+        assert_eq!(waiting.await.unwrap_err(), CampaignError::Stopped);
+        let late = election.campaign().await;
+        assert_eq!(late.unwrap_err(), CampaignError::Stopped);
+        let resigned = timeout(MS, guard.resign(SECOND)).await;
+        assert_eq!(resigned, Ok(Resigned::Pending));
+    });
+}

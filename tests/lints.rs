@@ -1,0 +1,108 @@
+//! Lints of this repository that clippy does not have. ARCHITECTURE.md gives the reason for each
+//! rule.
+
+use std::fmt;
+use std::path::Path;
+
+#[path = "lints/code.rs"]
+mod code;
+#[path = "lints/docs.rs"]
+mod docs;
+#[path = "lints/files.rs"]
+mod files;
+#[path = "lints/levels.rs"]
+mod levels;
+#[path = "lints/links.rs"]
+mod links;
+#[path = "lints/prose.rs"]
+mod prose;
+#[path = "lints/source.rs"]
+mod source;
+#[path = "lints/tests.rs"]
+mod tests;
+
+use source::Tree;
+
+/// A place where a rule is broken, and what to do about it.
+struct Fault {
+    path: String,
+    line: usize,
+    what: String,
+    remedy: &'static str,
+}
+
+impl Fault {
+    fn new(path: &str, line: usize, what: String, remedy: &'static str) -> Self {
+        Self {
+            path: path.to_owned(),
+            line,
+            what,
+            remedy,
+        }
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}:{}: {}; {}",
+            self.path, self.line, self.what, self.remedy
+        )
+    }
+}
+
+fn faults(tree: &Tree) -> Vec<String> {
+    let rules = [
+        levels::check,
+        files::check,
+        code::check,
+        docs::check,
+        links::check,
+        prose::check,
+    ];
+    let faults = rules.iter().flat_map(|check| check(tree));
+    faults.map(|fault| fault.to_string()).collect()
+}
+
+#[test]
+fn the_repository_follows_its_rules() {
+    let tree = Tree::read(Path::new(env!("CARGO_MANIFEST_DIR")));
+    assert!(tree.product().count() > 30, "the sources were not found");
+    let faults = faults(&tree);
+    assert!(
+        faults.is_empty(),
+        "{} faults:\n{}",
+        faults.len(),
+        faults.join("\n")
+    );
+}
+
+#[test]
+fn the_front_page_has_the_programs_of_the_readme() {
+    let lines = include_str!("../src/lib.rs").lines();
+    let lines = lines.filter_map(|line| line.strip_prefix("//!"));
+    let lines = lines.map(|line| line.strip_prefix(' ').unwrap_or(line));
+    let front_page = lines.collect::<Vec<_>>().join("\n");
+    let readme = include_str!("../README.md");
+    let blocks = readme.split("```").skip(1).step_by(2);
+    let blocks: Vec<_> = blocks.filter(|block| !block.starts_with("sh")).collect();
+    assert_eq!(blocks.len(), 9);
+    for block in blocks {
+        let (_, code) = block.split_once('\n').unwrap();
+        assert!(front_page.contains(code), "src/lib.rs lacks:\n{code}");
+    }
+}
+
+#[test]
+fn the_guide_has_every_page_of_the_manual() {
+    let guide = include_str!("../src/guide.rs");
+    for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/docs")).unwrap() {
+        let path = entry.unwrap().path();
+        if path.extension().is_some_and(|extension| extension == "md") {
+            let name = path.file_name().unwrap().to_string_lossy();
+            let include = format!("include_str!(\"../docs/{name}\")");
+            assert!(guide.contains(&include), "src/guide.rs lacks {name}");
+        }
+    }
+}
