@@ -12,7 +12,7 @@ use super::member::Member;
 use super::policy::Policy;
 
 /// Each wait is this much longer than the calls are expected to take.
-const SLACK: Duration = Duration::from_millis(10);
+const WAIT_MARGIN: Duration = Duration::from_millis(10);
 /// The longest wait. It also applies until the first latency has been measured.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 /// Calls that are spread over a longer time are not a burst, and need not wait.
@@ -108,6 +108,6 @@ impl Policy {
             return LONGEST_WAIT;
         }
         let twice = Duration::try_from_secs_f64(2.0 * latency).unwrap_or(LONGEST_WAIT);
-        twice.saturating_add(SLACK).min(LONGEST_WAIT)
+        twice.saturating_add(WAIT_MARGIN).min(LONGEST_WAIT)
     }
 }

@@ -175,7 +175,7 @@ impl<S: Clone + Send + 'static> ActiveCheck<S> {
             .record_check(index, check_result, self.threshold, now);
         let is_ignored = state.policy.ignores_checks;
         state.stats.each.get(index).inspect(|it| it.keep_alive());
-        shared.release(state);
+        shared.unlock_and_log_changes(state);
         if is_ignored && !was_ignored {
             warning(
                 shared.calls.labels(),

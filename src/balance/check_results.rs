@@ -193,7 +193,7 @@ impl Policy {
             member.check_state.confirmation = Confirmation::Confirmed;
         }
         if member.check_state.is_excluded && member.check_state.failure.is_none() {
-            member.forget(State::Returned(now), moment);
+            member.forget_results(State::Returned(now), moment);
             tier.consecutive_failures = 0;
         }
         if health(&member.check_state) != before {

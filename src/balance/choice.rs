@@ -173,7 +173,7 @@ impl Candidates {
     }
 
     /// Picks one random endpoint by weight, regardless of its load and health.
-    pub(super) fn any(&self, rng: &mut CallRng) -> Option<usize> {
+    pub(super) fn random_by_weight(&self, rng: &mut CallRng) -> Option<usize> {
         self.sample(None, rng.next_fraction())
             .map(|span| span.index)
     }

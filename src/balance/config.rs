@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use crate::error::ConfigError;
-use crate::value::spelling;
+use crate::value::normalize_name;
 
 use super::member::Listing;
 
@@ -113,7 +113,7 @@ impl BalanceConfig {
         if self.weights.is_empty() {
             return listing.weight;
         }
-        let spelled = || self.weights.get(&spelling(&listing.name));
+        let spelled = || self.weights.get(&normalize_name(&listing.name));
         let weight = self.weights.get(&*listing.name).or_else(spelled);
         *weight.unwrap_or(&listing.weight)
     }
@@ -124,7 +124,7 @@ impl BalanceConfig {
         &'a self,
         names: impl Iterator<Item = &'a str>,
     ) -> impl Iterator<Item = (&'a String, &'a u32)> {
-        let forms = |name| [Cow::Borrowed(name), Cow::Owned(spelling(name))];
+        let forms = |name| [Cow::Borrowed(name), Cow::Owned(normalize_name(name))];
         let names = names.filter(|_| !self.weights.is_empty());
         let known: HashSet<_> = names.flat_map(forms).collect();
         let weights = self.weights.iter();

@@ -147,7 +147,7 @@ impl<S: Clone + Send + 'static> Dns<S> {
             let lookup_error = lookup_error.map(|error| format!("{}: {error}", self.name));
             let lookup_error = lookup_error.map(|text| text.replace(char::is_control, " "));
             let has_failed = lookup_error.is_some();
-            report(&shared, lookup_error);
+            record_lookup_error(&shared, lookup_error);
             sleep(MIN_INTERVAL).await;
             if !has_failed {
                 let interval = Rng::thread().duration(self.interval.mul_f64(0.8)..=self.interval);
@@ -197,7 +197,7 @@ async fn look_up(resolver: Resolver, name: String) -> Result<Vec<SocketAddr>, Bo
 }
 
 /// Stores the error of a lookup for the status page, and logs it once.
-fn report(shared: &Shared, lookup_error: Option<String>) {
+fn record_lookup_error(shared: &Shared, lookup_error: Option<String>) {
     let before = std::mem::replace(&mut shared.state.lock().lookup_error, lookup_error.clone());
     let labels = shared.calls.labels();
     match (lookup_error, before) {

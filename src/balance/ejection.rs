@@ -11,7 +11,7 @@ use super::policy::{Policy, Ticket};
 use super::tier::Tier;
 
 /// A call has hung once it has taken this multiple of its tier's latency.
-const CLEARLY_LATE: u32 = 3;
+const HANG_FACTOR: u32 = 3;
 
 /// One call can raise an endpoint's mean latency by at most a tenth of this multiple.
 const SLOWEST_SAMPLE: f64 = 20.0;
@@ -82,7 +82,7 @@ fn effects(outcome: AttemptOutcome, tier: &Tier, elapsed: Duration) -> Effects {
     use HealthSignal::{HungFailure, Nothing, OwnFailure, QuickFailure, Works};
 
     let took = |times: u32| tier.slowness(elapsed).is_none_or(|it| it >= times.into());
-    let has_hung = || has_hung(elapsed, Duration::try_from_secs_f64(tier.latency).ok(), CLEARLY_LATE);
+    let has_hung = || has_hung(elapsed, Duration::try_from_secs_f64(tier.latency).ok(), HANG_FACTOR);
     let (sample, signal, shows_capacity, may_be_caller_fault) = match outcome {
         E::Success                        => (S::Served,        Works,        false, false),
         E::ErrorResponse                  => (S::ErrorResponse, Works,        false, false),
@@ -91,7 +91,7 @@ fn effects(outcome: AttemptOutcome, tier: &Tier, elapsed: Duration) -> Effects {
         E::Failure(_) | E::NotRun(_)      => (S::Failed,        QuickFailure, false, false),
         E::Overload(_)                    => (S::Failed,        QuickFailure, true,  false),
         E::Limited(_)                     => (S::Failed,        QuickFailure, false, true),
-        E::TimedOut if took(CLEARLY_LATE) => (S::Failed,        HungFailure,  true,  false),
+        E::TimedOut if took(HANG_FACTOR)  => (S::Failed,        HungFailure,  true,  false),
         E::TimedOut if took(1)            => (S::Failed,        QuickFailure, true,  false),
         E::Cancelled if has_hung()        => (S::Failed,        OwnFailure,   true,  true),
         E::TimedOut | E::Cancelled        => (S::Unfinished,    Nothing,      false, false),
@@ -142,7 +142,7 @@ impl Policy {
             && effects.signal != HealthSignal::Works
             && !matches!(outcome, AttemptOutcome::NotRun(_));
         if !is_biased {
-            member.sample(effects.sample, slowness, moment);
+            member.add_sample(effects.sample, slowness, moment);
             if member.is_failed_or_slow(effects.sample, slowness) {
                 member.failure_expiry.record(ticket.began, now);
             }
@@ -154,7 +154,7 @@ impl Policy {
             } else {
                 Capacity::after_hang(ticket.ahead, elapsed, now)
             };
-            member.limit(capacity, now);
+            member.limit_capacity(capacity, now);
         }
         let counts = !is_biased && extends_streak(member, tier, ticket, outcome, last_tier);
         let was_ejected = member.is_ejected();
@@ -198,7 +198,7 @@ impl Policy {
         let has_exclusions = self.exclusions.has_any;
         self.may_be_burst = false;
         let (member, tier) = self.member_and_tier(index)?;
-        let is_late = tier.is_late(ticket.elapsed(now), CLEARLY_LATE, has_exclusions);
+        let is_late = tier.is_late(ticket.elapsed(now), HANG_FACTOR, has_exclusions);
         member.record_delay(is_late, ticket.began);
         let was_ejected = member.is_ejected();
         let was_down = tier.is_down(eject_after);
@@ -239,7 +239,7 @@ impl Policy {
     /// and false if it ended with an error status. Returns the position of the endpoint, unless the
     /// endpoint has been removed.
     #[cold]
-    pub(super) fn correct(
+    pub(super) fn correct_success(
         &mut self,
         (id, epoch): (u32, u32),
         failed: bool,
@@ -252,7 +252,7 @@ impl Policy {
             if failed {
                 member.failure_expiry.record(now, now);
             }
-            member.correct(failed, moment);
+            member.correct_success(failed, moment);
             // The headers of each response reset the failure streak. So only the share of failures
             // can show that the bodies keep failing.
             if failed && member.fails_like_streak_of(eject_after, moment) {
@@ -339,7 +339,8 @@ fn extends_streak(
         // Calls without a key already avoid this endpoint. An ejection matters only if it can move
         // them to the next tier.
         (AttemptOutcome::Limited(_), None) => member.listing.tier < last_tier,
-        // One caller may have cancelled all calls that overlap.
+        // Cancelled calls that overlap in time count as one failure, because one caller may have
+        // cancelled them all. If the endpoint is ejected, each of them counts.
         (AttemptOutcome::Cancelled, _) => {
             member.cancelled_at <= Some(ticket.began) || member.is_ejected()
         }

@@ -70,7 +70,7 @@ impl<S, I: IntoIterator<Item = Endpoint<S>>> Endpoints<S> for I {
 }
 
 /// Validates a list, and splits it into the listings and the services.
-pub(super) fn split<S>(
+pub(super) fn validate_and_split<S>(
     endpoints: impl IntoIterator<Item = Endpoint<S>>,
 ) -> Result<(Vec<Listing>, Vec<S>), ConfigError> {
     let endpoints = endpoints.into_iter().take(MAX_ENDPOINTS + 1);

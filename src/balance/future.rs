@@ -247,7 +247,7 @@ impl<E> Call<E> {
                     unreachable!("a list is never empty, and some endpoint of it is serving")
                 }
                 Err(PickError::NoList) => {
-                    time::runtime::needed_by("balance");
+                    time::runtime::assert_present_for("balance");
                     pool.lookups.start();
                     let shared = Arc::clone(&pool.shared);
                     Box::pin(async move { drop(shared.first_list.acquire().await) })

@@ -101,7 +101,7 @@ impl LayerControl for BalanceHandle {
         let (lookup_error, config) = (state.lookup_error.clone(), state.policy.config.clone());
         drop(state);
         let serving = endpoints.iter().filter(|it| !it.is_ejected).count();
-        let rows: Vec<_> = endpoints.iter().map(EndpointSnapshot::row).collect();
+        let rows: Vec<_> = endpoints.iter().map(EndpointSnapshot::stats_row).collect();
         let text = format!("{serving} of {} serving", endpoints.len());
         let error = lookup_error.as_deref().unwrap_or_default();
         let mut layer_stats = LayerStats::new("endpoints", text)
@@ -168,7 +168,7 @@ impl EndpointSnapshot {
         self.failures
     }
 
-    fn row(&self) -> BTreeMap<&'static str, Stat> {
+    fn stats_row(&self) -> BTreeMap<&'static str, Stat> {
         BTreeMap::from([
             ("name", self.name.to_string().into()),
             ("tier", u32::from(self.tier).into()),

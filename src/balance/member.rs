@@ -37,8 +37,8 @@ const FIRST_EJECTION: Duration = Duration::from_secs(1);
 
 /// An endpoint has a queue after this many consecutive late responses, while this many calls are in
 /// flight. By chance, at most a third of all calls are late.
-const LATE_RESPONSES: u32 = 10;
-const QUEUED_CALLS: u32 = 4;
+const MIN_LATE_FOR_QUEUE: u32 = 10;
+const MIN_CALLS_FOR_QUEUE: u32 = 4;
 
 /// The longest ejection that an endpoint can request with `Retry-After`.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
@@ -181,7 +181,7 @@ impl Member {
     }
 
     /// Forgets the results of all calls.
-    pub(super) fn forget(&mut self, state: State, now: Moment) {
+    pub(super) fn forget_results(&mut self, state: State, now: Moment) {
         *self = Self {
             weight: self.weight,
             in_flight: self.in_flight,
@@ -194,7 +194,8 @@ impl Member {
 
     /// Returns true if the endpoint keeps failing, is overloaded, or queues its calls.
     pub(super) fn is_strained(&self, now: Instant) -> bool {
-        let has_queue = self.late_responses >= LATE_RESPONSES && self.in_flight >= QUEUED_CALLS;
+        let has_queue =
+            self.late_responses >= MIN_LATE_FOR_QUEUE && self.in_flight >= MIN_CALLS_FOR_QUEUE;
         let fails = self.is_failing || self.is_full(now);
         has_queue || (fails && !self.failure_expiry.has_passed(now))
     }
@@ -254,7 +255,7 @@ impl Member {
     }
 
     /// Adds the result of one call to the averages.
-    pub(super) fn sample(&mut self, sample: Sample, slowness: Option<f64>, now: Moment) {
+    pub(super) fn add_sample(&mut self, sample: Sample, slowness: Option<f64>, now: Moment) {
         let (failed, unserved) = match sample {
             Sample::Served => (Some(0.0), Some(0.0)),
             Sample::ErrorResponse => (Some(0.0), Some(1.0)),
@@ -284,7 +285,7 @@ impl Member {
 
     /// Changes a recorded success into a failure if `failed` is true, and otherwise into an
     /// unserved call.
-    pub(super) fn correct(&mut self, failed: bool, now: Moment) {
+    pub(super) fn correct_success(&mut self, failed: bool, now: Moment) {
         (self.averages, self.updated) = (self.averages(now), now);
         let share = if failed {
             &mut self.averages.failed
@@ -331,7 +332,7 @@ impl Member {
     }
 
     /// Applies the limit that a failure suggests, if the endpoint fails often.
-    pub(super) fn limit(&mut self, capacity: Capacity, now: Instant) {
+    pub(super) fn limit_capacity(&mut self, capacity: Capacity, now: Instant) {
         if self.averages.failed > SPORADIC_FAILURE_SHARE {
             self.capacity = Some(capacity.merge(self.capacity, now));
         }

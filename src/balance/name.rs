@@ -10,11 +10,11 @@ use pin_project::pin_project;
 
 thread_local! {
     /// `Some` while a tracked future is polled.
-    static TRACKED: RefCell<Option<Latest>> = const { RefCell::new(None) };
+    static TRACKED: RefCell<Option<LatestEndpoint>> = const { RefCell::new(None) };
 }
 
 #[derive(Debug, Default)]
-struct Latest(Option<EndpointName>);
+struct LatestEndpoint(Option<EndpointName>);
 
 /// The name of the endpoint that a result came from. It is an extension of each HTTP or gRPC
 /// response. Errors pass through unchanged, so use [`track`](Self::track) to get the endpoint of an
@@ -46,7 +46,7 @@ impl EndpointName {
     /// Runs a call, and also returns the endpoint of its last attempt. That is `None` if no attempt
     /// has reached a balancer in this task, as after a rejection by an open circuit.
     pub fn track<F: Future>(call: F) -> impl Future<Output = (F::Output, Option<Self>)> {
-        let latest = Latest::default();
+        let latest = LatestEndpoint::default();
         Tracked { call, latest }
     }
 
@@ -71,7 +71,7 @@ impl fmt::Display for EndpointName {
 struct Tracked<F> {
     #[pin]
     call: F,
-    latest: Latest,
+    latest: LatestEndpoint,
 }
 
 impl<F: Future> Future for Tracked<F> {
@@ -79,7 +79,7 @@ impl<F: Future> Future for Tracked<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        let outer = TRACKED.replace(Some(Latest::default()));
+        let outer = TRACKED.replace(Some(LatestEndpoint::default()));
         let guard = TrackGuard(this.latest, outer);
         let polled = this.call.poll(cx);
         drop(guard);
@@ -89,11 +89,11 @@ impl<F: Future> Future for Tracked<F> {
 
 /// When dropped, saves the endpoint that this poll has recorded, and restores the outer tracked
 /// call. This also happens after a panic.
-struct TrackGuard<'a>(&'a mut Latest, Option<Latest>);
+struct TrackGuard<'a>(&'a mut LatestEndpoint, Option<LatestEndpoint>);
 
 impl Drop for TrackGuard<'_> {
     fn drop(&mut self) {
-        if let Some(Latest(Some(name))) = TRACKED.replace(self.1.take()) {
+        if let Some(LatestEndpoint(Some(name))) = TRACKED.replace(self.1.take()) {
             name.record();
             self.0.0 = Some(name);
         }

@@ -195,7 +195,7 @@ impl Policy {
                 let is_own = |member: &&mut Member| member.listing.tier == number;
                 for member in self.members.iter_mut().filter(is_own) {
                     let state = Some(member.state).filter(|_| !member.is_ejected());
-                    member.forget(state.unwrap_or(State::Serving), moment);
+                    member.forget_results(state.unwrap_or(State::Serving), moment);
                 }
                 has_expired = true;
             }
@@ -221,12 +221,12 @@ impl Policy {
         let last_tier = in_use.max_by_key(|(_, tier)| !tier.is_down(self.config.eject_after));
         self.last_tier = last_tier.map_or(0, |(number, _)| number);
         self.changed_at = Some(now);
-        self.restore_excess(now);
+        self.end_excess_ejections(now);
     }
 
     /// Ends ejections that exceed half of the last tier (I2), after the list or the last tier has
     /// changed.
-    fn restore_excess(&mut self, now: Instant) {
+    fn end_excess_ejections(&mut self, now: Instant) {
         let mut has_restored = false;
         for (number, tier) in (0..).zip(&self.tiers).skip(self.last_tier.into()) {
             let is_excluded = |member: &&mut Member| {
@@ -261,7 +261,7 @@ impl Policy {
             self.pick_first(request, &mut rng, now)?
         };
         // The result of a test counts, even if the attempt is a retry.
-        let tested = self.choose_test(index, request.tried, now);
+        let tested = self.choose_endpoint_to_test(index, request.tried, now);
         let is_retry = is_retry && tested.is_none();
         let index = tested.unwrap_or(index);
         let number = self.members.get(index)?.listing.tier;
@@ -310,7 +310,7 @@ impl Policy {
             tier.calls_until_probe = tier.calls_until_probe.saturating_sub(1);
             let due = tier.probe_at.filter(|_| tier.calls_until_probe == 0);
             let stays = number == self.last_tier || rng.chance(tier.share);
-            let probe = due.and_then(|due| self.probe(number, request.key, due, now));
+            let probe = due.and_then(|due| self.endpoint_to_probe(number, request.key, due, now));
             if probe.is_some() {
                 return probe;
             }
@@ -324,7 +324,13 @@ impl Policy {
 
     /// Returns the ejected endpoint that this call probes. `due` is the time of the tier's next
     /// probe.
-    fn probe(&self, tier: u8, key: Option<u64>, due: Instant, now: Instant) -> Option<usize> {
+    fn endpoint_to_probe(
+        &self,
+        tier: u8,
+        key: Option<u64>,
+        due: Instant,
+        now: Instant,
+    ) -> Option<usize> {
         let overdue = now.checked_duration_since(due)?;
         let is_own = |member: &Member| member.listing.tier == tier && member.is_in_use();
         // A call with a key probes only that key's endpoint, unless the probe is overdue by
@@ -396,7 +402,7 @@ impl Policy {
             let is_spared = it.has_requested_wait || it.check_state.blocks_probe;
             it.listing.tier == number && !is_spared && !request.tried.contains(it.id)
         });
-        untried.any(rng).or(Some(best))
+        untried.random_by_weight(rng).or(Some(best))
     }
 
     /// Returns true if an endpoint has failed often enough for an ejection, or is ejected.
@@ -416,7 +422,7 @@ impl Policy {
 
     /// Returns the tier that a call fails over to from this endpoint. That is the next tier with a
     /// serving, untried endpoint, or else the endpoint's own tier if it has one.
-    pub(super) fn failover(&self, index: usize, tried: TriedEndpoints) -> Option<u8> {
+    pub(super) fn failover_tier(&self, index: usize, tried: TriedEndpoints) -> Option<u8> {
         let own = self.members.get(index)?;
         let is_fresh = |it: &&Member| {
             it.is_in_use() && !it.is_ejected() && it.id != own.id && !tried.contains(it.id)

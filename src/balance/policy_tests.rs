@@ -34,7 +34,7 @@ impl Simulation {
     fn serve(&mut self, calls: u32) -> Vec<Ticket> {
         let pick = |_| {
             let request = PickRequest {
-                key: (self.below(3) == 0).then(|| self.rng.bits()),
+                key: (self.random_below(3) == 0).then(|| self.rng.bits()),
                 tried: TriedEndpoints::default(),
                 seed: self.rng.bits(),
             };
@@ -49,29 +49,31 @@ impl Simulation {
         tickets
     }
 
-    fn below(&self, end: u32) -> u32 {
+    fn random_below(&self, end: u32) -> u32 {
         u32::try_from(self.rng.bits() % u64::from(end)).unwrap()
     }
 
     fn replace(&mut self) {
         let listing = |number: u32| Listing {
             name: number.to_string().into(),
-            tier: self.below(3).try_into().unwrap(),
-            weight: [0, 1, 100, 100, 1_000_000][self.below(5) as usize],
+            tier: self.random_below(3).try_into().unwrap(),
+            weight: [0, 1, 100, 100, 1_000_000][self.random_below(5) as usize],
         };
-        let first = self.below(4);
-        let listings = (first..=first + self.below(8)).map(listing).collect();
+        let first = self.random_below(4);
+        let listings = (first..=first + self.random_below(8))
+            .map(listing)
+            .collect();
         self.policy.replace(listings, self.now);
     }
 
     fn pick(&mut self) {
         let mut tried = TriedEndpoints::default();
-        for ticket in self.running.iter().take(self.below(3) as usize) {
+        for ticket in self.running.iter().take(self.random_below(3) as usize) {
             tried.record(ticket.id, None, None);
             tried.avoid_latest();
         }
         let (key, seed) = (
-            (self.below(3) == 0).then(|| self.rng.bits()),
+            (self.random_below(3) == 0).then(|| self.rng.bits()),
             self.rng.bits(),
         );
         self.policy.expire(self.now);
@@ -101,7 +103,7 @@ impl Simulation {
     }
 
     fn finish(&mut self) {
-        let at = self.below(self.running.len().try_into().unwrap());
+        let at = self.random_below(self.running.len().try_into().unwrap());
         let ticket = self.running.swap_remove(at as usize);
         let find = |policy: &Policy| {
             let member = policy.members.iter().find(|it| it.id == ticket.id)?;
@@ -110,12 +112,12 @@ impl Simulation {
         };
         let before = find(&self.policy);
         let is_broken = before.is_some_and(|(_, tier, _)| (self.broken >> tier) & 1 == 1);
-        let outcome = match self.below(40) {
+        let outcome = match self.random_below(40) {
             0 => AttemptOutcome::Cancelled,
             1 => AttemptOutcome::Neutral,
             2 => AttemptOutcome::Ambiguous,
             3 if is_broken => AttemptOutcome::TimedOut,
-            4 if is_broken => AttemptOutcome::Overload(self.below(2) * 5000 * MS),
+            4 if is_broken => AttemptOutcome::Overload(self.random_below(2) * 5000 * MS),
             5 if is_broken => AttemptOutcome::Limited(Duration::ZERO),
             6 => AttemptOutcome::ErrorResponse,
             7 if is_broken => AttemptOutcome::NotRun(Duration::ZERO),
@@ -129,8 +131,8 @@ impl Simulation {
     }
 
     fn record_check(&mut self) {
-        let index = self.below(12) as usize;
-        let check_result = match self.below(8) {
+        let index = self.random_below(12) as usize;
+        let check_result = match self.random_below(8) {
             0 => CheckResult::NotReady,
             1 => CheckResult::Error("down".into()),
             _ => CheckResult::Ready,
@@ -138,7 +140,7 @@ impl Simulation {
         self.policy.record_check(index, check_result, 2, self.now);
     }
 
-    fn check(&self) {
+    fn assert_invariants(&self) {
         let weighted = || self.policy.members.iter().filter(|it| it.is_in_use());
         let last_tier = weighted().map(|it| it.listing.tier).max().unwrap();
         let tier = || weighted().filter(|it| it.listing.tier == last_tier);
@@ -178,15 +180,15 @@ fn invariants_hold_in_random_event_sequences() {
             .policy
             .set_active_checks(seed % 4 > 1, simulation.now);
         for _ in 0..2000 {
-            match simulation.below(200) {
+            match simulation.random_below(200) {
                 0 => simulation.replace(),
-                1 => simulation.broken = simulation.below(8),
-                2..20 => simulation.now += simulation.below(2000) * MS,
+                1 => simulation.broken = simulation.random_below(8),
+                2..20 => simulation.now += simulation.random_below(2000) * MS,
                 190.. => simulation.record_check(),
                 20..120 if !simulation.running.is_empty() => simulation.finish(),
                 _ => simulation.pick(),
             }
-            simulation.check();
+            simulation.assert_invariants();
         }
         ejections += simulation
             .policy
@@ -215,17 +217,17 @@ fn endpoint_that_is_not_ready_gets_no_call() {
         // For each id: the consecutive passes, and whether the endpoint drains.
         let mut results: HashMap<u32, (u32, bool)> = HashMap::new();
         for _ in 0..200 {
-            if simulation.below(50) == 0 {
+            if simulation.random_below(50) == 0 {
                 simulation.replace();
             }
             let size = simulation.policy.members.len().try_into().unwrap();
-            let index = simulation.below(size) as usize;
+            let index = simulation.random_below(size) as usize;
             let result = results
                 .entry(simulation.policy.members[index].id)
                 .or_default();
             let (passes, drains) = *result;
             let check_result;
-            (check_result, *result) = match simulation.below(6) {
+            (check_result, *result) = match simulation.random_below(6) {
                 0 => (CheckResult::NotReady, (0, true)),
                 1 => (CheckResult::Error("down".into()), (0, drains)),
                 _ => (CheckResult::Ready, (passes + 1, drains && passes == 0)),
@@ -233,14 +235,14 @@ fn endpoint_that_is_not_ready_gets_no_call() {
             simulation
                 .policy
                 .record_check(index, check_result, 2, simulation.now);
-            simulation.now += simulation.below(2000) * MS;
+            simulation.now += simulation.random_below(2000) * MS;
 
             let of = |id: u32| results.get(&id).copied().unwrap_or_default();
             let mut weighted = simulation.policy.members.iter().filter(|it| it.weight > 0);
             let has_draining = weighted.clone().any(|it| of(it.id).1);
             let has_ready = weighted.any(|it| of(it.id).0 >= 2);
             cases += u32::from(has_ready && has_draining);
-            for ticket in simulation.serve(simulation.below(20)) {
+            for ticket in simulation.serve(simulation.random_below(20)) {
                 assert!(!(has_ready && of(ticket.id).1), "I8");
             }
         }

@@ -14,7 +14,7 @@ use crate::time::{self, Instant};
 use crate::value::Name;
 
 use super::ejection::AttemptOutcome;
-use super::endpoint::split;
+use super::endpoint::validate_and_split;
 use super::policy::{PickRequest, Policy, Ticket};
 use super::stats::StatsList;
 use super::task::Task;
@@ -113,7 +113,7 @@ impl<E> Pool<E> {
         &self,
         endpoints: impl IntoIterator<Item = Endpoint<E>>,
     ) -> Result<(), ConfigError> {
-        let (listings, services) = split(endpoints)?;
+        let (listings, services) = validate_and_split(endpoints)?;
         let (services, now) = (services.into_iter().map(Lock::new).collect(), time::now());
         let mut guard = self.shared.state.lock();
         let state = &mut *guard;
@@ -123,7 +123,7 @@ impl<E> Pool<E> {
         state.policy.replace(listings, now);
         let labels = self.shared.calls.labels();
         state.stats.replace(&state.policy.members, labels);
-        self.shared.release(guard);
+        self.shared.unlock_and_log_changes(guard);
         self.shared.first_list.close();
         Ok(())
     }
@@ -157,7 +157,7 @@ impl<E> Pool<E> {
             streams: member.streams.counter(now),
         });
         let (services, has_active_checks) = (self.services.get(), state.policy.has_active_checks);
-        self.shared.release(state);
+        self.shared.unlock_and_log_changes(state);
         if !has_active_checks && self.checks.is_defined() {
             self.checks.start();
         }
@@ -217,12 +217,12 @@ impl Shared {
         let next_tier = if is_failover_status {
             state
                 .policy
-                .failover(index, TriedEndpoints::current().unwrap_or_default())
+                .failover_tier(index, TriedEndpoints::current().unwrap_or_default())
         } else {
             let has_wait = !outcome.wait().is_zero();
             has_wait.then(|| state.policy.tier_after(index)).flatten()
         };
-        self.release(state);
+        self.unlock_and_log_changes(state);
         if keeps_failing {
             self.lookup_needed.notify_one();
         }
@@ -260,11 +260,11 @@ impl Shared {
         let now = time::now();
         let mut state = self.state.lock();
         change(&mut state.policy, now);
-        self.release(state);
+        self.unlock_and_log_changes(state);
     }
 
     /// Releases the lock, and reports the endpoints that were ejected or have returned.
-    pub(super) fn release(&self, mut guard: MutexGuard<'_, State>) {
+    pub(super) fn unlock_and_log_changes(&self, mut guard: MutexGuard<'_, State>) {
         let state = &mut *guard;
         if let Some(now) = state.policy.changed_at.take() {
             let changes = state.stats.track_changes(&state.policy, now);
@@ -277,14 +277,14 @@ impl Shared {
 }
 
 impl BodyListener for Shared {
-    fn correct(&self, attempt: (u32, u32), failed: bool) {
+    fn correct_success(&self, attempt: (u32, u32), failed: bool) {
         let now = time::now();
         let mut state = self.state.lock();
-        let index = state.policy.correct(attempt, failed, now);
+        let index = state.policy.correct_success(attempt, failed, now);
         if let Some(endpoint_stats) = index.and_then(|index| state.stats.each.get_mut(index)) {
             endpoint_stats.failures = endpoint_stats.failures.saturating_add(failed.into());
         }
-        self.release(state);
+        self.unlock_and_log_changes(state);
     }
 }
 

@@ -18,7 +18,7 @@ use super::policy::Policy;
 
 impl Policy {
     /// Returns an avoided endpoint that the call should test instead of going to `chosen`.
-    pub(super) fn choose_test(
+    pub(super) fn choose_endpoint_to_test(
         &mut self,
         chosen: usize,
         tried: TriedEndpoints,

@@ -8,7 +8,7 @@ use crate::time::Instant;
 
 /// All old streams together count as at most this many calls. Most are idle subscriptions, which
 /// pile up on the endpoints that have not failed. A few may still be long-running work.
-const OLD_STREAMS: u32 = 2;
+const MAX_OLD_STREAM_LOAD: u32 = 2;
 
 /// The streams, in groups by the time of their request. The newest group is the first.
 #[derive(Debug, Default)]
@@ -46,13 +46,13 @@ impl Streams {
         for group in &self.0 {
             if now.saturating_duration_since(group.began) < TTL_FROM_START {
                 young = young.saturating_add(group.open());
-            } else if old < OLD_STREAMS {
+            } else if old < MAX_OLD_STREAM_LOAD {
                 old = old.saturating_add(group.open());
             } else {
                 break;
             }
         }
-        young.saturating_add(old.min(OLD_STREAMS))
+        young.saturating_add(old.min(MAX_OLD_STREAM_LOAD))
     }
 }
 

@@ -143,7 +143,7 @@ impl Tier {
             let weight = SAMPLE_WEIGHT.max(1.0 / self.successes);
             self.latency += weight * (elapsed.as_secs_f64() - self.latency);
         }
-        self.sample(0.0);
+        self.add_sample(0.0);
         self.consecutive_failures = 0;
     }
 
@@ -153,7 +153,7 @@ impl Tier {
         if has_hung && self.last_success < Some(began) {
             self.consecutive_failures = self.consecutive_failures.max(self.in_flight);
         }
-        self.sample(1.0);
+        self.add_sample(1.0);
         self.consecutive_failures = self.consecutive_failures.saturating_add(1);
     }
 
@@ -163,7 +163,7 @@ impl Tier {
         self.consecutive_failures = self.consecutive_failures.saturating_sub(1);
     }
 
-    fn sample(&mut self, failed: f64) {
+    fn add_sample(&mut self, failed: f64) {
         self.failure_share += SAMPLE_WEIGHT * (failed - self.failure_share);
         self.retracted_share -= SAMPLE_WEIGHT * self.retracted_share;
     }

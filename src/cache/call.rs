@@ -14,7 +14,7 @@ use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::{CallGuard, End};
 use crate::time::{self, Instant, Timer};
 
-use super::fetch::{Fetch, Outcome, WaiterResult, lost};
+use super::fetch::{Fetch, Outcome, WaiterResult, lost_fetch_error};
 use super::flights::{JoinRequest, Role};
 use super::handle::Shared;
 use super::policy::Decision;
@@ -104,11 +104,14 @@ impl<R: Storage, K> Call<R, K> {
         let mut only_equal = self.layer.shared.settings.get().entries == 0;
         for round in 0..MAX_LOOKUPS {
             let (entry, now) = (self.find(), time::now());
-            if let Some((found, status, refresh)) = self.usable(entry.as_ref(), now) {
+            if let Some((found, status, refresh)) = self.usable_entry(entry.as_ref(), now) {
                 let priority = self.priority().min(Priority::Low);
                 let role = refresh.then(|| self.join(entry.as_ref(), priority, false, now));
                 if let Some(Role::Leader(ticket, _)) = role {
-                    drop(self.fetch(entry, priority).spawn(ticket, inner, request));
+                    drop(
+                        self.new_fetch(entry, priority)
+                            .spawn(ticket, inner, request),
+                    );
                 }
                 return CallResult::Entry(found, status);
             }
@@ -116,18 +119,18 @@ impl<R: Storage, K> Call<R, K> {
                 return CallResult::Own(Ok(response), CacheStatus::Miss);
             }
             if self.limits.deadline.is_some_and(|it| it.has_passed(now)) {
-                return self.stale().unwrap_or(CallResult::DeadlinePassed);
+                return self.stale_result().unwrap_or(CallResult::DeadlinePassed);
             }
             let subscription = match self.join(entry.as_ref(), self.priority(), only_equal, now) {
                 Role::Leader(ticket, _subscription) => {
-                    let fetch = self.fetch(entry, self.priority());
+                    let fetch = self.new_fetch(entry, self.priority());
                     let own = fetch.spawn(ticket, inner, request);
                     return match self.wait(own, now).await {
                         Ok(Ok((result, outcome))) => (self.stale_if_failed(&outcome))
                             .unwrap_or_else(|| {
                                 outcome.report_degraded(CallResult::Own(result, CacheStatus::Miss))
                             }),
-                        Ok(Err(_)) => self.lost(),
+                        Ok(Err(_)) => self.result_of_lost_fetch(),
                         Err(call_result) => call_result,
                     };
                 }
@@ -138,7 +141,7 @@ impl<R: Storage, K> Call<R, K> {
             let (started, priority) = (subscription.started, subscription.priority);
             let outcome = match self.wait(subscription.outcome(), started).await {
                 Ok(Some(outcome)) => outcome,
-                Ok(None) => return self.lost(),
+                Ok(None) => return self.result_of_lost_fetch(),
                 Err(call_result) => return call_result,
             };
             if let Some(stale) = self.stale_if_failed(&outcome) {
@@ -182,7 +185,7 @@ impl<R: Storage, K> Call<R, K> {
         };
         let is_failure = self.layer.classify.classify(result.as_ref()) != Class::Success;
         is_failure
-            .then(|| self.stale())
+            .then(|| self.stale_result())
             .flatten()
             .unwrap_or_else(|| {
                 let result = result.map(|response| R::pass(response, Some(Bypass::Alone)));
@@ -204,7 +207,7 @@ impl<R: Storage, K> Call<R, K> {
     }
 
     /// Returns `entry` if the call can use it without waiting, and whether it needs a refresh.
-    fn usable(
+    fn usable_entry(
         &self,
         entry: Option<&EntryOf<R>>,
         now: Instant,
@@ -239,7 +242,7 @@ impl<R: Storage, K> Call<R, K> {
         state.flights.join(call, is_current, &config, now)
     }
 
-    fn fetch(&self, stale: Option<EntryOf<R>>, priority: Priority) -> Fetch<R, K> {
+    fn new_fetch(&self, stale: Option<EntryOf<R>>, priority: Priority) -> Fetch<R, K> {
         Fetch {
             layer: Arc::clone(&self.layer),
             query: Arc::clone(&self.query),
@@ -267,19 +270,19 @@ impl<R: Storage, K> Call<R, K> {
             }
             if soft_end.as_mut().poll_fired(cx).is_ready() {
                 soft_end.as_mut().arm("cache", None);
-                if let Some(stale) = self.stale() {
+                if let Some(stale) = self.stale_result() {
                     return Poll::Ready(Err(stale));
                 }
             }
             let expired = deadline.as_mut().poll_fired(cx);
-            expired.map(|()| Err(self.stale().unwrap_or(CallResult::DeadlinePassed)))
+            expired.map(|()| Err(self.stale_result().unwrap_or(CallResult::DeadlinePassed)))
         })
         .await
     }
 
     /// Returns the stored result if it may replace a failure. Reads the store again, because the
     /// result may have been invalidated during the wait.
-    fn stale<T, E>(&self) -> Option<CallResult<R, T, E>> {
+    fn stale_result<T, E>(&self) -> Option<CallResult<R, T, E>> {
         let (entry, now) = (self.find()?, time::now());
         let config = self.layer.shared.settings.get();
         let status = if entry.life.is_fresh(&config, now) {
@@ -295,12 +298,12 @@ impl<R: Storage, K> Call<R, K> {
 
     /// Returns the stored result if the fetch has failed and that result may replace the failure.
     fn stale_if_failed<T, E>(&self, outcome: &Outcome<R>) -> Option<CallResult<R, T, E>> {
-        outcome.is_failure.then(|| self.stale())?
+        outcome.is_failure.then(|| self.stale_result())?
     }
 
     /// Handles a fetch that ended without a result: returns a stale result or a rejection.
-    fn lost<T, E>(&self) -> CallResult<R, T, E> {
-        let rejected = || CallResult::Rejected(lost(&self.layer.shared));
-        self.stale().unwrap_or_else(rejected)
+    fn result_of_lost_fetch<T, E>(&self) -> CallResult<R, T, E> {
+        let rejected = || CallResult::Rejected(lost_fetch_error(&self.layer.shared));
+        self.stale_result().unwrap_or_else(rejected)
     }
 }

@@ -147,8 +147,11 @@ impl CacheConfig {
         }
         let of_stored = [
             ("ttl", self.ttl),
-            ("stale_while_revalidate", set(self.stale_while_revalidate)),
-            ("stale_if_error", set(self.stale_if_error)),
+            (
+                "stale_while_revalidate",
+                non_zero(self.stale_while_revalidate),
+            ),
+            ("stale_if_error", non_zero(self.stale_if_error)),
             ("soft_timeout", self.soft_timeout),
         ];
         for (field, value) in of_stored {
@@ -204,6 +207,6 @@ impl CacheConfig {
     }
 }
 
-fn set(window: Duration) -> Option<Duration> {
+fn non_zero(window: Duration) -> Option<Duration> {
     (!window.is_zero()).then_some(window)
 }

@@ -112,7 +112,8 @@ impl<R: Storage, K> Fetch<R, K> {
                 // An error that counts as a success, such as "not found", is not shared. Each
                 // waiter needs it in its original type, and errors cannot be cloned.
                 if is_down {
-                    outcome.waiter_result = WaiterResult::Error(copy(&error, &self.layer.shared));
+                    outcome.waiter_result =
+                        WaiterResult::Error(error_for_waiters(&error, &self.layer.shared));
                 }
                 return (Err(error), outcome);
             }
@@ -225,20 +226,20 @@ impl<R: Storage> Outcome<R> {
 }
 
 /// Converts the error of a fetch into a rejection that each waiter can clone.
-fn copy<E: StackError + Display>(error: &E, shared: &Shared) -> Rejection {
+fn error_for_waiters<E: StackError + Display>(error: &E, shared: &Shared) -> Rejection {
     let rejection = error.rejection().cloned();
-    rejection.unwrap_or_else(|| failed(shared, error.to_string()))
+    rejection.unwrap_or_else(|| shared_call_failed(shared, error.to_string()))
 }
 
 /// Returns the error of a fetch that ended without a result.
-pub(super) fn lost(shared: &Shared) -> Rejection {
-    failed(
+pub(super) fn lost_fetch_error(shared: &Shared) -> Rejection {
+    shared_call_failed(
         shared,
         "the fetch panicked, or its runtime stopped".to_owned(),
     )
 }
 
-fn failed(shared: &Shared, cause: String) -> Rejection {
+fn shared_call_failed(shared: &Shared, cause: String) -> Rejection {
     let rejection = (shared.calls()).rejection(Kind::SharedCallFailed, Executed::Unknown);
     rejection.with_source(BoxError::from(cause).into())
 }

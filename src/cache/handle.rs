@@ -27,8 +27,8 @@ const STATUSES: [(CacheStatus, &str); 5] = [
 pub(super) trait Contents: Send + Sync {
     fn clear(&self, config: &CacheConfig);
     fn rebuild(&self, config: &CacheConfig);
-    fn used(&self) -> f64;
-    fn fetches(&self) -> u32;
+    fn used_share(&self) -> f64;
+    fn running_fetches(&self) -> u32;
 }
 
 /// State that all services of one layer share.
@@ -121,7 +121,7 @@ impl Shared {
             if is_refresh && miss.is_none() {
                 *misses = Misses::default();
             }
-            misses.count(reused, miss)
+            misses.count_and_should_warn(reused, miss)
         });
         if let Some(misses) = due {
             let what = "the cache reuses nothing";
@@ -220,7 +220,7 @@ impl LayerControl for CacheHandle {
     }
 
     fn is_evictable(&self, _: Duration, _: Instant) -> bool {
-        self.shared.contents.fetches() == 0
+        self.shared.contents.running_fetches() == 0
     }
 
     fn is_degraded(&self) -> bool {
@@ -231,7 +231,7 @@ impl LayerControl for CacheHandle {
     #[expect(clippy::cast_sign_loss, reason = "counts")]
     fn stats(&self, _: Instant) -> Option<LayerStats> {
         let contents = &self.shared.contents;
-        let (used, fetches) = (contents.used(), contents.fetches());
+        let (used, fetches) = (contents.used_share(), contents.running_fetches());
         let all = STATUSES.iter().zip(&self.shared.results);
         let totals = all.map(|((_, label), (_, total))| (*label, total.get() as u64));
         let mut stats = LayerStats::new("cache", format!("{:.0} % full", 100.0 * used));

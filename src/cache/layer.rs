@@ -164,12 +164,12 @@ impl<R: Storage> Contents for State<R> {
         self.flights.with_write_lock(|| self.store.rebuild(config));
     }
 
-    fn used(&self) -> f64 {
+    fn used_share(&self) -> f64 {
         self.store.evict();
-        self.store.used()
+        self.store.used_share()
     }
 
-    fn fetches(&self) -> u32 {
+    fn running_fetches(&self) -> u32 {
         self.flights.running()
     }
 }

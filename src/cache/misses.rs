@@ -4,10 +4,10 @@ use std::fmt;
 
 /// The cache warns after this many fetches without any reuse. A cold start needs one fetch for each
 /// key, so the number is high.
-const UNEXPLAINED_MAX: u32 = 1000;
+const FETCHES_TO_WARN: u32 = 1000;
 
 /// The cache warns earlier if this many of those fetches have a known [`Miss`] reason.
-const EXPLAINED_MAX: u32 = 100;
+const EXPLAINED_MISSES_TO_WARN: u32 = 100;
 
 /// The reason why a call needed a fetch, or why the next call will need one too.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ pub(super) struct Misses {
 
 impl Misses {
     /// Counts a fetch that succeeded. Returns true if the warning is due.
-    pub(super) fn count(&mut self, reused: u64, miss: Option<Miss>) -> bool {
+    pub(super) fn count_and_should_warn(&mut self, reused: u64, miss: Option<Miss>) -> bool {
         if reused != self.reused {
             *self = Self {
                 reused,
@@ -49,7 +49,7 @@ impl Misses {
         self.fetches = self.fetches.saturating_add(1);
         self.explained = self.explained.saturating_add(miss.is_some().into());
         self.last = miss.or(self.last.take());
-        self.fetches >= UNEXPLAINED_MAX || self.explained >= EXPLAINED_MAX
+        self.fetches >= FETCHES_TO_WARN || self.explained >= EXPLAINED_MISSES_TO_WARN
     }
 }
 

@@ -91,11 +91,12 @@ impl Life {
 
     /// Returns true if the result can ever be served from the store.
     pub(crate) fn is_useful(&self, config: &CacheConfig) -> bool {
-        self.end(config).is_none_or(|end| end > self.received)
+        self.usable_until(config)
+            .is_none_or(|end| end > self.received)
     }
 
     /// Returns the end of the lifetime and of both stale windows, or `None` if it never comes.
-    pub(super) fn end(&self, config: &CacheConfig) -> Option<Instant> {
+    pub(super) fn usable_until(&self, config: &CacheConfig) -> Option<Instant> {
         let window = self.revalidate_window(config);
         let age = self.age_max(window.max(self.error_window(config)), config);
         time::after(self.received, age.saturating_sub(self.initial_age))
@@ -126,7 +127,7 @@ impl Life {
         self.if_error.unwrap_or(config.stale_if_error)
     }
 
-    fn meets(&self, age_limits: AgeLimits, config: &CacheConfig, now: Instant) -> bool {
+    fn meets_age_limits(&self, age_limits: AgeLimits, config: &CacheConfig, now: Instant) -> bool {
         let (age, lifetime) = (self.age(now), self.lifetime(config));
         let stale_limit = (age_limits.max_stale).map(|stale| lifetime.saturating_add(stale));
         // RFC 9111 §5.2.1.1: with `max-age` alone, the caller does not want a stale result.
@@ -147,7 +148,7 @@ impl Life {
     ) -> bool {
         let window = self.revalidate_window(config);
         let window = window.max(self.error_window(config));
-        self.meets(age_limits, config, now) && self.is_within(window, config, now)
+        self.meets_age_limits(age_limits, config, now) && self.is_within(window, config, now)
     }
 
     /// Decides how a call uses this result. `failed` is the end of the last failed fetch. `random`
@@ -164,7 +165,7 @@ impl Life {
             failed.is_some_and(|at| now.saturating_duration_since(at) < config.failure_pause);
         let window = self.revalidate_window(config);
         let window = window.max(age_limits.max_stale.unwrap_or_default());
-        if !self.meets(age_limits, config, now) {
+        if !self.meets_age_limits(age_limits, config, now) {
             Decision::Fetch
         } else if self.is_fresh(config, now) {
             // XFetch, from Vattani et al., "Optimal Probabilistic Cache Stampede Prevention".

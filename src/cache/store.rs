@@ -113,7 +113,7 @@ where
     /// Returns true if `life` ends after `other`.
     pub(crate) fn outlasts(&self, life: &Life, other: &Life) -> bool {
         let config = &self.0.get().config;
-        let ends = [life, other].map(|life| life.end(config));
+        let ends = [life, other].map(|life| life.usable_until(config));
         matches!(ends, [end, Some(other)] if end.is_none_or(|end| end > other))
     }
 
@@ -142,7 +142,7 @@ where
 
     /// Returns the used share of the capacity.
     #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
-    pub(super) fn used(&self) -> f64 {
+    pub(super) fn used_share(&self) -> f64 {
         let table = self.0.get();
         table.items.weighted_size() as f64 / table.weight_max as f64
     }
@@ -236,7 +236,9 @@ where
         };
         let weight = (share.div_ceil(self.config.capacity.into())).max(least.into());
         let mut item = Item {
-            end: value.life().and_then(|life| life.end(&self.config)),
+            end: value
+                .life()
+                .and_then(|life| life.usable_until(&self.config)),
             weight: u32::try_from(weight).unwrap_or(u32::MAX),
             number: 0,
             value: Arc::new(ArcSwapOption::from_pointee(value)),

@@ -216,7 +216,7 @@ impl LayerControl for DeadlineHandle {
         None
     }
 
-    fn shareable(&self) -> Option<&Settings<DeadlineConfig>> {
+    fn shareable_settings(&self) -> Option<&Settings<DeadlineConfig>> {
         Some(&self.shared.settings)
     }
 }

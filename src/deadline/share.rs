@@ -94,9 +94,14 @@ mod tests {
     use super::*;
     use crate::time;
 
-    const LAST: Duration = Duration::from_nanos(9_999_999_999);
+    const LAST_NANO_OF_WINDOW: Duration = Duration::from_nanos(9_999_999_999);
 
-    fn rejected(share: &mut RejectionShare, now: Instant, max_share: Ratio, expired: u32) -> u32 {
+    fn count_rejected(
+        share: &mut RejectionShare,
+        now: Instant,
+        max_share: Ratio,
+        expired: u32,
+    ) -> u32 {
         let actions = (0..expired).map(|_| share.decide_expired(now, max_share));
         actions
             .map(|action| u32::from(action == ExpiredAction::Reject))
@@ -108,15 +113,15 @@ mod tests {
         let now = time::now();
         let smallest = Ratio::new(0.000_001).unwrap();
         assert_eq!(
-            rejected(&mut RejectionShare::default(), now, Ratio::ZERO, 1000),
+            count_rejected(&mut RejectionShare::default(), now, Ratio::ZERO, 1000),
             0
         );
         assert_eq!(
-            rejected(&mut RejectionShare::default(), now, Ratio::ONE, 1000),
+            count_rejected(&mut RejectionShare::default(), now, Ratio::ONE, 1000),
             1000
         );
         assert_eq!(
-            rejected(&mut RejectionShare::default(), now, smallest, 1000),
+            count_rejected(&mut RejectionShare::default(), now, smallest, 1000),
             0
         );
     }
@@ -127,18 +132,22 @@ mod tests {
         let fifth = Ratio::percent(20).unwrap();
         let mut share = RejectionShare::default();
         assert_eq!(
-            rejected(&mut share, now, fifth, 4),
+            count_rejected(&mut share, now, fifth, 4),
             0,
             "a fifth of 4 is none"
         );
-        assert_eq!(rejected(&mut share, now, fifth, 1), 1, "the fifth one");
-        assert_eq!(rejected(&mut share, now, fifth, 95), 19);
+        assert_eq!(
+            count_rejected(&mut share, now, fifth, 1),
+            1,
+            "the fifth one"
+        );
+        assert_eq!(count_rejected(&mut share, now, fifth, 95), 19);
 
         let mut share = RejectionShare::default();
         for _ in 0..50 {
             share.count_arrival(now);
         }
-        assert_eq!(rejected(&mut share, now, fifth, 20), 14);
+        assert_eq!(count_rejected(&mut share, now, fifth, 20), 14);
         assert_eq!((share.arrivals, share.rejections), (70, 14));
     }
 
@@ -150,12 +159,18 @@ mod tests {
         for _ in 0..100 {
             share.count_arrival(started);
         }
-        assert_eq!(rejected(&mut share, started + LAST, fifth, 1), 1);
-        let after = started + WINDOW;
-        assert_eq!(rejected(&mut share, after, fifth, 4), 0);
-        assert_eq!(rejected(&mut share, after + LAST, fifth, 1), 1);
         assert_eq!(
-            rejected(&mut share, started, fifth, 1),
+            count_rejected(&mut share, started + LAST_NANO_OF_WINDOW, fifth, 1),
+            1
+        );
+        let after = started + WINDOW;
+        assert_eq!(count_rejected(&mut share, after, fifth, 4), 0);
+        assert_eq!(
+            count_rejected(&mut share, after + LAST_NANO_OF_WINDOW, fifth, 1),
+            1
+        );
+        assert_eq!(
+            count_rejected(&mut share, started, fifth, 1),
             0,
             "an earlier clock"
         );
@@ -169,7 +184,7 @@ mod tests {
             arrivals: u64::MAX,
             rejections: u64::MAX - 1,
         };
-        assert_eq!(rejected(&mut share, now, Ratio::ONE, 3), 3);
-        assert_eq!(rejected(&mut share, now, Ratio::ZERO, 3), 0);
+        assert_eq!(count_rejected(&mut share, now, Ratio::ONE, 3), 3);
+        assert_eq!(count_rejected(&mut share, now, Ratio::ZERO, 3), 0);
     }
 }

@@ -93,11 +93,11 @@ impl Format {
             Encoding::Grpc => {
                 let (unit, digits) = value.split_last()?;
                 let unit = unit_named(*unit)?;
-                let count = number(digits, GRPC_DIGITS)?;
+                let count = parse_digits(digits, GRPC_DIGITS)?;
                 Some(unit.saturating_mul(u32::try_from(count).ok()?))
             }
-            Encoding::Millis => number(value, MILLIS_DIGITS).map(Duration::from_millis),
-            Encoding::Envoy => match number(value, MILLIS_DIGITS)? {
+            Encoding::Millis => parse_digits(value, MILLIS_DIGITS).map(Duration::from_millis),
+            Encoding::Envoy => match parse_digits(value, MILLIS_DIGITS)? {
                 0 => Some(Duration::MAX),
                 millis => Some(Duration::from_millis(millis)),
             },
@@ -155,7 +155,7 @@ fn in_finest_unit(left: Duration) -> (u64, u8) {
 }
 
 /// Parses a number of 1 to `max_digits` digits and nothing else.
-fn number(digits: &[u8], max_digits: usize) -> Option<u64> {
+fn parse_digits(digits: &[u8], max_digits: usize) -> Option<u64> {
     if digits.is_empty() || digits.len() > max_digits {
         return None;
     }

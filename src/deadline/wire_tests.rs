@@ -9,11 +9,11 @@ const GRPC: Format = Format::GRPC_TIMEOUT;
 const LONGEST: Duration = Duration::from_secs(99_999_999 * 3600);
 
 /// Returns the next shorter duration.
-fn less(time: Duration) -> Duration {
+fn one_nano_less(time: Duration) -> Duration {
     time.saturating_sub(Duration::from_nanos(1))
 }
 
-fn grpc(value: &str) -> Option<Duration> {
+fn parse_grpc(value: &str) -> Option<Duration> {
     GRPC.parse(value.as_bytes())
 }
 
@@ -34,15 +34,26 @@ fn grpc_reads_every_unit() {
         ("1n", Duration::from_nanos(1)),
     ];
     for (value, left) in units {
-        assert_eq!(grpc(value), Some(left), "{value}");
+        assert_eq!(parse_grpc(value), Some(left), "{value}");
         assert_eq!(
-            grpc(&value.replace('1', "99999999")),
+            parse_grpc(&value.replace('1', "99999999")),
             Some(left * 99_999_999)
         );
-        assert_eq!(grpc(&value.replace('1', "00000000")), Some(Duration::ZERO));
-        assert_eq!(grpc(&value.replace('1', "000000001")), None, "nine digits");
+        assert_eq!(
+            parse_grpc(&value.replace('1', "00000000")),
+            Some(Duration::ZERO)
+        );
+        assert_eq!(
+            parse_grpc(&value.replace('1', "000000001")),
+            None,
+            "nine digits"
+        );
     }
-    assert_eq!(grpc("0n"), Some(Duration::ZERO), "expired, not malformed");
+    assert_eq!(
+        parse_grpc("0n"),
+        Some(Duration::ZERO),
+        "expired, not malformed"
+    );
 }
 
 #[test]
@@ -71,7 +82,7 @@ fn grpc_value_other_than_digits_and_unit_is_malformed() {
         "1,1S",
     ];
     for value in malformed {
-        assert_eq!(grpc(value), None, "{value:?}");
+        assert_eq!(parse_grpc(value), None, "{value:?}");
     }
     assert_eq!(GRPC.parse(b"\xff\xffS"), None);
     assert_eq!(GRPC.parse(&vec![b'1'; 1 << 16]), None);
@@ -117,13 +128,16 @@ fn grpc_writes_the_finest_unit_that_fits() {
         (Duration::from_millis(100), "100000u"),
         (Duration::from_nanos(100_000_999), "100000u"),
         (Duration::from_millis(250), "250000u"),
-        (less(Duration::from_secs(100)), "99999999u"),
+        (one_nano_less(Duration::from_secs(100)), "99999999u"),
         (Duration::from_secs(100), "100000m"),
-        (less(Duration::from_secs(100_000)), "99999999m"),
+        (one_nano_less(Duration::from_secs(100_000)), "99999999m"),
         (Duration::from_secs(100_000), "100000S"),
-        (less(Duration::from_secs(100_000_000)), "99999999S"),
+        (one_nano_less(Duration::from_secs(100_000_000)), "99999999S"),
         (Duration::from_secs(100_000_000), "1666666M"),
-        (less(Duration::from_secs(6_000_000_000)), "99999999M"),
+        (
+            one_nano_less(Duration::from_secs(6_000_000_000)),
+            "99999999M",
+        ),
         (Duration::from_secs(6_000_000_000), "1666666H"),
         (LONGEST, "99999999H"),
         (LONGEST + nano, "99999999H"),
@@ -139,7 +153,7 @@ fn grpc_writes_the_finest_unit_that_fits() {
 #[test]
 fn milliseconds_are_rounded_down_and_never_zero() {
     let milli = Duration::from_millis(1);
-    assert_eq!(encode(Format::MILLIS, less(milli)), None);
+    assert_eq!(encode(Format::MILLIS, one_nano_less(milli)), None);
     assert_eq!(encode(Format::MILLIS, milli).as_deref(), Some("1"));
     let almost = Duration::from_micros(2_999);
     assert_eq!(encode(Format::MILLIS, almost).as_deref(), Some("2"));
@@ -198,6 +212,6 @@ proptest! {
             ('u', Duration::from_micros(1)),
             ('n', Duration::from_nanos(1)),
         ][unit];
-        prop_assert_eq!(grpc(&format!("{count}{name}")), Some(length * count));
+        prop_assert_eq!(parse_grpc(&format!("{count}{name}")), Some(length * count));
     }
 }

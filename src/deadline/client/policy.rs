@@ -31,7 +31,7 @@ pub(super) struct CallPlan {
 impl DeadlineClientConfig {
     /// Returns true if a call without a deadline is limited by `max` or by the time that its caller
     /// requested.
-    pub(super) fn bounds(&self, requested: Option<Duration>) -> bool {
+    pub(super) fn has_time_limit(&self, requested: Option<Duration>) -> bool {
         time::limit(self.max).min(requested.unwrap_or(Duration::MAX)) < Duration::MAX
     }
 
@@ -77,7 +77,7 @@ mod tests {
     const NONE: Duration = Duration::MAX;
 
     /// Returns the next shorter duration.
-    fn less(time: Duration) -> Duration {
+    fn one_nano_less(time: Duration) -> Duration {
         time.saturating_sub(NANO)
     }
 
@@ -88,11 +88,11 @@ mod tests {
             .min(min)
     }
 
-    fn at(now: Instant, wait: Duration) -> Deadline {
+    fn deadline_after(now: Instant, wait: Duration) -> Deadline {
         Deadline::at(now + wait)
     }
 
-    fn given(
+    fn time_given(
         limits: &DeadlineClientConfig,
         left: Duration,
         requested: Option<Duration>,
@@ -105,34 +105,34 @@ mod tests {
     #[test]
     fn i1_next_service_gets_the_shortest_time() {
         let limits = &limits(5 * MS, 100 * MS, Duration::ZERO);
-        assert_eq!(given(limits, NONE, None), Some(100 * MS));
-        assert_eq!(given(limits, 250 * MS, None), Some(100 * MS));
-        assert_eq!(given(limits, 104 * MS, None), Some(99 * MS));
-        assert_eq!(given(limits, 104 * MS, Some(50 * MS)), Some(50 * MS));
-        assert_eq!(given(limits, 54 * MS, Some(50 * MS)), Some(49 * MS));
-        assert_eq!(given(limits, NONE, Some(NONE)), Some(100 * MS));
+        assert_eq!(time_given(limits, NONE, None), Some(100 * MS));
+        assert_eq!(time_given(limits, 250 * MS, None), Some(100 * MS));
+        assert_eq!(time_given(limits, 104 * MS, None), Some(99 * MS));
+        assert_eq!(time_given(limits, 104 * MS, Some(50 * MS)), Some(50 * MS));
+        assert_eq!(time_given(limits, 54 * MS, Some(50 * MS)), Some(49 * MS));
+        assert_eq!(time_given(limits, NONE, Some(NONE)), Some(100 * MS));
     }
 
     #[test]
     fn i2_no_call_is_made_below_the_minimum() {
         let plain = &limits(5 * MS, NONE, Duration::ZERO);
         for none in [Duration::ZERO, MS, 5 * MS] {
-            assert_eq!(given(plain, none, None), None, "{none:?}");
+            assert_eq!(time_given(plain, none, None), None, "{none:?}");
         }
-        assert_eq!(given(plain, 5 * MS + NANO, None), Some(NANO));
-        assert_eq!(given(plain, NONE, Some(Duration::ZERO)), None);
+        assert_eq!(time_given(plain, 5 * MS + NANO, None), Some(NANO));
+        assert_eq!(time_given(plain, NONE, Some(Duration::ZERO)), None);
         assert_eq!(
-            given(&limits(NONE, NONE, Duration::ZERO), 5 * MS, None),
+            time_given(&limits(NONE, NONE, Duration::ZERO), 5 * MS, None),
             None
         );
 
         let with_min = &limits(Duration::ZERO, NONE, 10 * MS);
-        assert_eq!(given(with_min, less(10 * MS), None), None);
-        assert_eq!(given(with_min, 10 * MS, None), Some(10 * MS));
-        assert_eq!(given(with_min, NONE, Some(9 * MS)), None);
+        assert_eq!(time_given(with_min, one_nano_less(10 * MS), None), None);
+        assert_eq!(time_given(with_min, 10 * MS, None), Some(10 * MS));
+        assert_eq!(time_given(with_min, NONE, Some(9 * MS)), None);
         let all = &limits(Duration::ZERO, NONE, NONE);
-        assert_eq!(given(all, NONE, None), Some(NONE));
-        assert_eq!(given(all, 1000 * MS, None), None);
+        assert_eq!(time_given(all, NONE, None), Some(NONE));
+        assert_eq!(time_given(all, 1000 * MS, None), None);
     }
 
     #[test]
@@ -141,16 +141,31 @@ mod tests {
         let limits = limits(5 * MS, 100 * MS, Duration::ZERO);
         for (existing, requested, deadline, kind) in [
             (Deadline::NEVER, None, 105, Kind::Timeout),
-            (at(now, 250 * MS), None, 105, Kind::Timeout),
-            (at(now, 105 * MS), None, 105, Kind::DeadlineExceeded),
-            (at(now, 50 * MS), None, 50, Kind::DeadlineExceeded),
-            (at(now, 50 * MS), Some(20 * MS), 25, Kind::DeadlineExceeded),
+            (deadline_after(now, 250 * MS), None, 105, Kind::Timeout),
+            (
+                deadline_after(now, 105 * MS),
+                None,
+                105,
+                Kind::DeadlineExceeded,
+            ),
+            (
+                deadline_after(now, 50 * MS),
+                None,
+                50,
+                Kind::DeadlineExceeded,
+            ),
+            (
+                deadline_after(now, 50 * MS),
+                Some(20 * MS),
+                25,
+                Kind::DeadlineExceeded,
+            ),
             (Deadline::NEVER, Some(100 * MS), 105, Kind::DeadlineExceeded),
         ] {
             let plan = limits.plan(now, existing, requested).unwrap();
             assert_eq!(
                 plan.deadline,
-                at(now, deadline * MS),
+                deadline_after(now, deadline * MS),
                 "{existing:?} {requested:?}"
             );
             assert_eq!(plan.kind, kind, "{existing:?} {requested:?}");
@@ -164,13 +179,13 @@ mod tests {
             let plan = limits(margin, NONE, Duration::ZERO).plan(now, Deadline::NEVER, None);
             let plan = plan.unwrap();
             assert_eq!((plan.given, plan.deadline), (NONE, Deadline::NEVER));
-            let plan = limits(margin, less(NONE), Duration::ZERO);
+            let plan = limits(margin, one_nano_less(NONE), Duration::ZERO);
             let plan = plan.plan(now, Deadline::NEVER, None).unwrap();
             assert_eq!(plan.deadline, Deadline::NEVER);
         }
-        assert!(!limits(MS, NONE, MS).bounds(None));
-        assert!(!limits(MS, NONE, MS).bounds(Some(NONE)));
-        assert!(limits(MS, NONE, MS).bounds(Some(MS)));
-        assert!(limits(MS, MS, MS).bounds(None));
+        assert!(!limits(MS, NONE, MS).has_time_limit(None));
+        assert!(!limits(MS, NONE, MS).has_time_limit(Some(NONE)));
+        assert!(limits(MS, NONE, MS).has_time_limit(Some(MS)));
+        assert!(limits(MS, MS, MS).has_time_limit(None));
     }
 }

@@ -54,7 +54,7 @@ impl<S, C> DeadlineClient<S, C> {
             message::write_priority(request);
         }
         let existing = message::existing_deadline(request);
-        if existing.is_none() && !settings.bounds(fields.left) {
+        if existing.is_none() && !settings.has_time_limit(fields.left) {
             self.write_time_left(request, Duration::MAX)?;
             return Some(CallDeadline::Unlimited);
         }

@@ -34,7 +34,7 @@ pub(super) enum Arrival {
 
 impl DeadlineServerConfig {
     /// Returns the time of a request that carries `sent`; [`Duration::MAX`] is no limit.
-    pub(super) fn time(&self, sent: Option<Duration>) -> Duration {
+    pub(super) fn allowed_time(&self, sent: Option<Duration>) -> Duration {
         let time = sent.unwrap_or(time::limit(self.default_time));
         time.min(time::limit(self.max))
     }
@@ -50,7 +50,7 @@ impl DeadlineServerConfig {
 
 /// Returns `deadline` with its limit for the response body. It limits the body only if the caller
 /// has sent a deadline. Otherwise only `existing` does.
-pub(super) fn with_body(
+pub(super) fn with_body_limit(
     sent: Option<Duration>,
     deadline: Deadline,
     existing: Deadline,
@@ -84,7 +84,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
     const NONE: Duration = Duration::MAX;
 
-    fn at(now: Instant, wait: Duration) -> Deadline {
+    fn deadline_after(now: Instant, wait: Duration) -> Deadline {
         Deadline::at(now + wait)
     }
 
@@ -93,25 +93,37 @@ mod tests {
         let limits = DeadlineServerConfig::default()
             .max(3 * SECOND)
             .default_time(2 * SECOND);
-        assert_eq!(limits.time(Some(SECOND)), SECOND);
-        assert_eq!(limits.time(Some(9 * SECOND)), 3 * SECOND);
-        assert_eq!(limits.time(Some(NONE)), 3 * SECOND);
-        assert_eq!(limits.time(None), 2 * SECOND);
+        assert_eq!(limits.allowed_time(Some(SECOND)), SECOND);
+        assert_eq!(limits.allowed_time(Some(9 * SECOND)), 3 * SECOND);
+        assert_eq!(limits.allowed_time(Some(NONE)), 3 * SECOND);
+        assert_eq!(limits.allowed_time(None), 2 * SECOND);
         let unset = DeadlineServerConfig::default();
-        assert_eq!(unset.time(None), NONE);
+        assert_eq!(unset.allowed_time(None), NONE);
         let swapped = DeadlineServerConfig::default().max(SECOND);
         assert_eq!(
-            swapped.time(None),
+            swapped.allowed_time(None),
             SECOND,
             "a missing header does not avoid the maximum"
         );
 
         let now = time::now();
         for (time, existing, deadline) in [
-            (SECOND, Deadline::NEVER, at(now, SECOND)),
-            (SECOND, at(now, 2 * SECOND), at(now, SECOND)),
-            (2 * SECOND, at(now, SECOND), at(now, SECOND)),
-            (NONE, at(now, SECOND), at(now, SECOND)),
+            (SECOND, Deadline::NEVER, deadline_after(now, SECOND)),
+            (
+                SECOND,
+                deadline_after(now, 2 * SECOND),
+                deadline_after(now, SECOND),
+            ),
+            (
+                2 * SECOND,
+                deadline_after(now, SECOND),
+                deadline_after(now, SECOND),
+            ),
+            (
+                NONE,
+                deadline_after(now, SECOND),
+                deadline_after(now, SECOND),
+            ),
         ] {
             assert_eq!(
                 check_arrival(now, time, existing),
@@ -139,13 +151,13 @@ mod tests {
             Arrival::Expired
         );
         assert_eq!(
-            check_arrival(now, Duration::ZERO, at(now, SECOND)),
+            check_arrival(now, Duration::ZERO, deadline_after(now, SECOND)),
             Arrival::Expired
         );
         let least = Duration::from_nanos(1);
         assert_eq!(
             check_arrival(now, least, Deadline::NEVER),
-            Arrival::InTime(at(now, least))
+            Arrival::InTime(deadline_after(now, least))
         );
     }
 
@@ -161,8 +173,8 @@ mod tests {
     #[test]
     fn i5_only_a_sent_deadline_limits_the_body() {
         let now = time::now();
-        let (deadline, before) = (at(now, SECOND), at(now, 9 * SECOND));
-        let body_deadline = |sent, own, existing| with_body(sent, own, existing).of_body();
+        let (deadline, before) = (deadline_after(now, SECOND), deadline_after(now, 9 * SECOND));
+        let body_deadline = |sent, own, existing| with_body_limit(sent, own, existing).of_body();
         assert_eq!(body_deadline(Some(SECOND), deadline, before), deadline);
         for sent in [None, Some(NONE)] {
             assert_eq!(body_deadline(sent, deadline, before), before);
