@@ -38,7 +38,8 @@ impl ClientText {
         self.0.contains(r#""authorization": "#)
     }
 
-    /// Returns false if a field may hold a changing credential.
+    /// Returns true if every field of the client is in [`FIELDS`]. Any other field, such as a
+    /// cookie store, may add credentials that change between requests.
     pub(crate) fn has_only_known_fields(&self) -> bool {
         let is_known = |field: &str| {
             let name = field.trim_start().split_once(": ");
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn hidden_header_is_not_recognised() {
+    fn redacted_or_escaped_header_value_is_not_counted_as_shown() {
         for value in ["Sensitive", "<redacted>", "..", r#""a\""#] {
             assert!(!shows_all_headers(&PLAIN.replace(r#""*/*""#, value)));
         }

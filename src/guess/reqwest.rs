@@ -128,7 +128,7 @@ impl<B: http_body::Body> http_body::Body for Marked<B> {
 /// Returns true if reqwest keeps the timeout of a request in exactly one extension. Otherwise the
 /// cache must not assume that an unknown extension is the timeout.
 pub(crate) fn keeps_timeout_in_one_extension() -> bool {
-    static COUNT: std::sync::LazyLock<Option<usize>> = std::sync::LazyLock::new(|| {
+    static EXTENSION_COUNT: std::sync::LazyLock<Option<usize>> = std::sync::LazyLock::new(|| {
         let mut request = Request::new(http::Method::GET, "http://a".parse().ok()?);
         *request.timeout_mut() = Some(std::time::Duration::MAX);
         Some(
@@ -138,7 +138,7 @@ pub(crate) fn keeps_timeout_in_one_extension() -> bool {
                 .len(),
         )
     });
-    *COUNT == Some(1)
+    *EXTENSION_COUNT == Some(1)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use pin_project::pin_project;
 use tower::Service;
 
 use crate::classify::{Classify, Outcome};
-use crate::context::{TriedEndpoints, enter_deadline, supersede};
+use crate::context::{TriedEndpoints, enter_deadline, enter_superseded};
 use crate::error::{Kind, Rejection, StackError, boxed_rejection};
 use crate::replay::Replay;
 use crate::telemetry::End;
@@ -126,7 +126,7 @@ where
                 // Records the loser's duration too. Otherwise only fast calls would count, and the
                 // delay would keep falling.
                 this.guard.record(this.began.take());
-                let _superseded = supersede();
+                let _superseded = enter_superseded();
                 this.first.set(None);
                 *this.hedge = None;
             }
@@ -188,7 +188,7 @@ where
             this.timer.as_mut().arm("hedge", Some(plan.at));
         }
         ready!(this.timer.poll_fired(cx));
-        let spare = || Box::new(this.guard.spare());
+        let spare = || Box::new(this.guard.clone_spare_service());
         let service = plan.service.get_or_insert_with(spare);
         let is_ready = ready!(service.poll_ready(cx)).is_ok();
         let now = time::now();

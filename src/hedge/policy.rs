@@ -98,7 +98,7 @@ impl Policy {
 
     /// Records a failed attempt. It costs the credit of one hedge, to leave the shared budget to
     /// its retry.
-    pub(super) fn fail(&mut self, failure: Failure, now: Instant) {
+    pub(super) fn record_failure(&mut self, failure: Failure, now: Instant) {
         self.credit = self.credit.saturating_sub(HEDGE_COST);
         if failure.is_overload() && failure.is_counted() {
             self.last_overload = Some(now);
@@ -125,14 +125,14 @@ impl Policy {
             return None;
         }
         let share = self.config.share;
-        let quantile = self.durations.reached_by(share)?;
+        let quantile = self.durations.upper_quantile(share)?;
         // If slightly more calls than the share are very slow, the quantile is one of them, and
         // every hedge would come too late. A lower quantile limits that jump.
         let wider = Ratio::new(share.as_f64() * 1.25).ok()?;
-        let limit = self.durations.reached_by(wider)?.saturating_mul(2);
+        let limit = self.durations.upper_quantile(wider)?.saturating_mul(2);
         Some(Timing {
             delay: quantile.min(limit).max(self.config.min_delay),
-            median: self.durations.reached_by(Ratio::hundredths(50))?,
+            median: self.durations.upper_quantile(Ratio::hundredths(50))?,
         })
     }
 }

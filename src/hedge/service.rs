@@ -125,7 +125,7 @@ impl<S> HedgeGuard<S> {
     }
 
     /// Returns a service for the hedge. It is not ready yet.
-    pub(super) fn spare(&self) -> S
+    pub(super) fn clone_spare_service(&self) -> S
     where
         S: Clone,
     {
@@ -145,7 +145,11 @@ impl<S> HedgeGuard<S> {
     pub(super) fn record_failure(&self, outcome: Outcome) {
         if let Some(failure) = outcome.failure().filter(|failure| failure.is_transient()) {
             let now = time::now();
-            self.call_guard.layer.policy.lock().fail(failure, now);
+            self.call_guard
+                .layer
+                .policy
+                .lock()
+                .record_failure(failure, now);
         }
     }
 

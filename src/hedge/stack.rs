@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::retry::RetryLayer;
-use crate::stack::{ClientBuilder, Middle, WithRulesOf, valid};
+use crate::stack::{ClientBuilder, Middle, WithRulesOf, expect_valid};
 
 use super::{HedgeConfig, HedgeLayer};
 
@@ -35,7 +35,7 @@ impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout
         Timeout,
         In,
     > {
-        let hedge = valid(HedgeLayer::new(self.name().clone(), HedgeConfig::default()));
+        let hedge = expect_valid(HedgeLayer::new(self.name().clone(), HedgeConfig::default()));
         let set = self.replace(hedge.handle()).set(config.into());
         set.map_middle(|(_, l, q)| (hedge, l, q))
     }

@@ -302,7 +302,7 @@ impl<Layers> StackBuilder<Layers> {
 }
 
 /// Unwraps a layer that was created with its default settings, which are always valid.
-pub(crate) fn valid<T>(layer: Result<T, ConfigError>) -> T {
+pub(crate) fn expect_valid<T>(layer: Result<T, ConfigError>) -> T {
     layer.unwrap_or_else(|error| unreachable!("a default is out of range: {error}"))
 }
 

@@ -32,7 +32,7 @@ impl<E> CallError<E> {
     pub(super) fn new(error: Error<E>, executed: Executed, is_outage: bool) -> Self {
         let error = match error {
             Error::Rejected(rejection) if is_forwarded(&rejection, executed) => {
-                Error::Rejected(rejection.of_call())
+                Error::Rejected(rejection.with_forwarded_copy())
             }
             other => other,
         };

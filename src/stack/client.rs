@@ -18,7 +18,7 @@ use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::TraceClientLayer;
 use crate::value::Name;
 
-use super::builder::valid;
+use super::builder::expect_valid;
 use super::rules::{WithClassifier, WithRulesOf, WithStackRules};
 use super::{Part, StackBuilder};
 
@@ -104,15 +104,15 @@ pub type Inner<Trace = Identity, Deadline = Identity, Last = ErrorLayer> = (Trac
 
 impl StackBuilder<HttpClient> {
     pub(super) fn http(name: Name) -> Self {
-        let retry = valid(RetryLayer::http(name.clone(), RetryConfig::default()));
-        let bulkhead =
-            valid(BulkheadLayer::http(name.clone(), BulkheadConfig::default())).classify(ByStatus);
-        let breaker = valid(BreakerLayer::http(name.clone(), BreakerConfig::default()));
-        let body_timeout = valid(BodyTimeoutLayer::new(
+        let retry = expect_valid(RetryLayer::http(name.clone(), RetryConfig::default()));
+        let bulkhead = expect_valid(BulkheadLayer::http(name.clone(), BulkheadConfig::default()))
+            .classify(ByStatus);
+        let breaker = expect_valid(BreakerLayer::http(name.clone(), BreakerConfig::default()));
+        let body_timeout = expect_valid(BodyTimeoutLayer::new(
             name.clone(),
             BodyTimeoutConfig::default(),
         ));
-        let timeout = valid(TimeoutLayer::http(name.clone(), TimeoutConfig::default()));
+        let timeout = expect_valid(TimeoutLayer::http(name.clone(), TimeoutConfig::default()));
         let parts = vec![
             Part::Retry(retry.handle()),
             Part::Bulkhead(bulkhead.handle()),
@@ -136,10 +136,10 @@ impl StackBuilder<HttpClient> {
 
 impl StackBuilder<PlainClient> {
     pub(super) fn plain(name: Name) -> Self {
-        let retry = valid(RetryLayer::new(name.clone(), RetryConfig::default()));
-        let bulkhead = valid(BulkheadLayer::new(name.clone(), BulkheadConfig::default()));
-        let breaker = valid(BreakerLayer::new(name.clone(), BreakerConfig::default()));
-        let timeout = valid(TimeoutLayer::new(name.clone(), TimeoutConfig::default()));
+        let retry = expect_valid(RetryLayer::new(name.clone(), RetryConfig::default()));
+        let bulkhead = expect_valid(BulkheadLayer::new(name.clone(), BulkheadConfig::default()));
+        let breaker = expect_valid(BreakerLayer::new(name.clone(), BreakerConfig::default()));
+        let timeout = expect_valid(TimeoutLayer::new(name.clone(), TimeoutConfig::default()));
         let parts = vec![
             Part::Retry(retry.handle()),
             Part::Bulkhead(bulkhead.handle()),
@@ -226,7 +226,7 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
         In,
     > {
         let name = self.name().clone();
-        let deadline = valid(DeadlineLayer::named(name, DeadlineConfig::default()));
+        let deadline = expect_valid(DeadlineLayer::named(name, DeadlineConfig::default()));
         self.replace(deadline.handle())
             .set(config.into())
             .map_outer(|(around, _, bodies)| (around, deadline, bodies))
@@ -473,7 +473,7 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
         Timeout,
         Inner<Trace, DeadlineClientLayer<CoverBody>, Last>,
     > {
-        let deadline = valid(DeadlineClientLayer::http(
+        let deadline = expect_valid(DeadlineClientLayer::http(
             self.name().clone(),
             DeadlineClientConfig::default(),
         ));

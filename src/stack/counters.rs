@@ -48,14 +48,14 @@ const CLASSIFYING_LAYERS: [&str; 6] = [
 
 impl StackHandle {
     /// Returns the counters of the first of these kinds that the stack has.
-    fn first_of(&self, kinds: &[&str]) -> Option<&Calls> {
+    fn calls_of_first_kind(&self, kinds: &[&str]) -> Option<&Calls> {
         let of_kind = |kind: &&str| self.parts().iter().find(|part| part.kind() == *kind);
         kinds.iter().filter_map(of_kind).find_map(Part::calls)
     }
 
     /// Makes the outermost layer record the latency histogram.
     pub(super) fn sample_durations(&self) {
-        if let Some(calls) = self.first_of(&CALL_COUNTING_LAYERS) {
+        if let Some(calls) = self.calls_of_first_kind(&CALL_COUNTING_LAYERS) {
             calls.sample_durations();
         }
     }
@@ -63,7 +63,10 @@ impl StackHandle {
     /// Starts counting calls for a status page. Returns `None` if no layer of the stack counts
     /// calls.
     pub(crate) fn start_counting(&self) -> Option<StackCounters> {
-        let start = |kinds| self.first_of(kinds).map(|calls| Arc::clone(calls.show()));
+        let start = |kinds| {
+            self.calls_of_first_kind(kinds)
+                .map(|calls| Arc::clone(calls.enable_recent()))
+        };
         let calls = start(&CALL_COUNTING_LAYERS)?;
         Some(StackCounters {
             responses: start(&CLASSIFYING_LAYERS)
@@ -76,8 +79,8 @@ impl StackHandle {
     /// Starts counting calls for a status page, if `other` is already counting them.
     pub(super) fn start_counting_with(&self, other: &Self) {
         if other
-            .first_of(&CALL_COUNTING_LAYERS)
-            .and_then(Calls::shown)
+            .calls_of_first_kind(&CALL_COUNTING_LAYERS)
+            .and_then(Calls::recent_if_enabled)
             .is_some()
         {
             self.start_counting();

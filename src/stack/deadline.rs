@@ -8,7 +8,7 @@ use crate::telemetry::{Labels, warning};
 use crate::value::Name;
 
 use super::Part;
-use super::builder::valid;
+use super::builder::expect_valid;
 
 /// The deadline of a client's stack, until `build` links it to the layers.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ impl ClientDeadline {
     pub(super) fn new(name: Name) -> Self {
         let layer = DeadlineLayer::named(name.clone(), DeadlineConfig::default());
         Self {
-            default_handle: valid(layer).handle(),
+            default_handle: expect_valid(layer).handle(),
             name,
             shared_layers: Vec::new(),
         }
@@ -41,7 +41,7 @@ impl ClientDeadline {
         });
         let total = own.unwrap_or(&self.default_handle).total_time();
         // The builder lists these layers from the outermost to the innermost.
-        let layers: Vec<_> = parts.iter().filter_map(call_layer).collect();
+        let layers: Vec<_> = parts.iter().filter_map(deadline_link_of).collect();
         let sends_deadline = parts
             .iter()
             .any(|part| matches!(part, Part::DeadlineClient(_)));
@@ -76,7 +76,7 @@ impl ClientDeadline {
 }
 
 /// Returns the layer's link to the deadline, if this kind of layer can start and enforce it.
-fn call_layer(part: &Part) -> Option<&StackDeadline> {
+fn deadline_link_of(part: &Part) -> Option<&StackDeadline> {
     match part {
         Part::Retry(handle) => Some(handle.stack_deadline()),
         Part::Bulkhead(handle) => Some(handle.stack_deadline()),

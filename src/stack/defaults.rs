@@ -25,7 +25,7 @@ macro_rules! defaulted {
             /// Returns the names of the settings that have a derived default, and that the user has
             /// not set.
             #[cfg(feature = "stack-file")]
-            pub(super) fn unset(&self) -> Vec<&'static str> {
+            pub(super) fn unset_setting_names(&self) -> Vec<&'static str> {
                 let all = match self {
                     $(Self::$kind(own) => vec![$((stringify!($field), own.$field.is_set())),+],)*
                     _ => Vec::new(),
@@ -116,7 +116,7 @@ pub(super) fn derive_for_stack(
         }
     }
     // Each step reads the result of the step before it.
-    let explicit_limit = BaseSettings::of(configs).explicit_limit();
+    let explicit_limit = BaseSettings::of(configs).explicit_attempt_timeout();
     for config in &mut *configs {
         match config {
             PartConfig::Deadline(deadline) => {
@@ -145,7 +145,7 @@ pub(super) fn derive_for_stack(
 /// Computes the unset settings on which no other layer depends.
 fn derive_dependent_settings(configs: &mut [PartConfig], is_client: bool) {
     let base = BaseSettings::of(configs);
-    let at_least_limit = |default: Duration| default.max(base.limit());
+    let at_least_limit = |default: Duration| default.max(base.attempt_timeout());
     let is_batch = base.max_waiting > 0;
     for config in configs {
         match config {
@@ -217,7 +217,7 @@ pub(super) fn check_together(configs: &[PartConfig]) -> Result<(), ConfigError> 
         let allowed = "false while `retry.max_waiting` gives the bulkhead a queue, because a trial delays no call";
         return Err(ConfigError::new("trial", true, allowed).of("bulkhead"));
     }
-    let limit = base.explicit_limit();
+    let limit = base.explicit_attempt_timeout();
     let allowed = if limit > base.total {
         "at most `deadline.total`, or an attempt could outlast the whole call"
     } else if limit > base.probe_timeout {
@@ -275,12 +275,12 @@ impl BaseSettings {
     }
 
     /// Returns the timeout of an attempt, or zero if there is none.
-    fn limit(&self) -> Duration {
+    fn attempt_timeout(&self) -> Duration {
         self.timeout.map_or(Duration::ZERO, |limit| *limit)
     }
 
     /// Returns the timeout of an attempt, or zero if the user has set none.
-    fn explicit_limit(&self) -> Duration {
+    fn explicit_attempt_timeout(&self) -> Duration {
         self.timeout
             .filter(Defaulted::is_set)
             .map_or(Duration::ZERO, |limit| *limit)

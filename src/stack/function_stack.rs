@@ -160,7 +160,7 @@ where
 {
     fn from(stack: StackLayer<L>) -> Self {
         let (layers, handle) = stack.into_parts();
-        let layers = layers.readable();
+        let layers = layers.wrap_retry_classifier();
         Self(Arc::new(Shared { handle, layers }))
     }
 }

@@ -68,17 +68,17 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
             let error = ConfigError::new("methods", "/package.Service/*", allowed);
             self.first_error = self.first_error.and(Err(error));
         }
-        let listed = single_methods(methods).unwrap_or_else(|error| {
+        let listed = parse_exact_methods(methods).unwrap_or_else(|error| {
             self.first_error = self.first_error.clone().and(Err(error));
             IdempotentMethods::default()
         });
-        let listed = Listed(listed);
+        let listed = ListedMethods(listed);
         let keys = IdempotencyKeyLayer::new(self.name().clone()).only(listed.clone());
         self.known_layer(|builder| builder.around_call(KeyedWritesLayer { listed, keys }))
     }
 }
 
-fn single_methods(
+fn parse_exact_methods(
     methods: impl IntoIterator<Item: Into<String>>,
 ) -> Result<IdempotentMethods, ConfigError> {
     let methods: Vec<String> = methods.into_iter().map(Into::into).collect();
@@ -110,8 +110,8 @@ impl<F, W, C, A: IsTonic> IsTonic for super::Front<F, W, C, A> {}
 /// The layer that [`keyed_writes`](ClientBuilder::keyed_writes) adds.
 #[derive(Clone, Debug)]
 pub struct KeyedWritesLayer {
-    listed: Listed,
-    keys: IdempotencyKeyLayer<Listed>,
+    listed: ListedMethods,
+    keys: IdempotencyKeyLayer<ListedMethods>,
 }
 
 impl<S> Layer<S> for KeyedWritesLayer {
@@ -128,8 +128,8 @@ impl<S> Layer<S> for KeyedWritesLayer {
 /// Adds idempotency keys to the listed writes; made by [`KeyedWritesLayer`].
 #[derive(Clone, Debug)]
 pub struct KeyedWrites<S> {
-    listed: Listed,
-    inner: IdempotencyKey<S, Listed>,
+    listed: ListedMethods,
+    inner: IdempotencyKey<S, ListedMethods>,
 }
 
 impl<S: Service<Request<B>>, B> Service<Request<B>> for KeyedWrites<S> {
@@ -150,9 +150,9 @@ impl<S: Service<Request<B>>, B> Service<Request<B>> for KeyedWrites<S> {
 }
 
 #[derive(Clone, Debug)]
-struct Listed(IdempotentMethods);
+struct ListedMethods(IdempotentMethods);
 
-impl<B> Which<Request<B>> for Listed {
+impl<B> Which<Request<B>> for ListedMethods {
     fn takes(&self, request: &Request<B>) -> bool {
         self.0.contains(request.uri().path())
     }

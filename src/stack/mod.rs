@@ -214,7 +214,7 @@ mod run;
 
 use crate::value::Name;
 
-pub(crate) use builder::valid;
+pub(crate) use builder::expect_valid;
 pub(crate) use custom_layers::HasFront;
 pub(crate) use rules::{WithRulesOf, WithStackRules};
 

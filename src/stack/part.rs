@@ -185,7 +185,7 @@ macro_rules! parts {
                 $(if let (Self::$kind(a), Self::$kind(b)) = (self, other) {
                     if self.config().is_same(&other.config()) {
                         a.join(b);
-                        if let Some((a, b)) = a.shareable().zip(b.shareable()) {
+                        if let Some((a, b)) = a.shareable_settings().zip(b.shareable_settings()) {
                             a.share(b);
                         }
                     }

@@ -90,11 +90,11 @@ impl<B> KeyOf<http::Request<B>> for ByHost {
 /// ```
 #[derive(Debug)]
 pub struct PerKeyLayer<K, L> {
-    family: Arc<Family<L>>,
+    family: Arc<StacksByKey<L>>,
     key: K,
 }
 
-struct Family<L> {
+struct StacksByKey<L> {
     name: Name,
     make: Box<dyn Fn(Name) -> Result<StackLayer<L>, ConfigError> + Send + Sync>,
     stacks: Keyed<KeyStack<L>>,
@@ -139,7 +139,7 @@ impl<K, L> PerKeyLayer<K, L> {
         let name = name.into();
         let overflow = make(Name::from("other keys").in_family(name.label()))?;
         let labels = Labels::new("per_key", name.clone());
-        let family = Family {
+        let family = StacksByKey {
             overflow_calls: labels.keys_without_room(),
             make: Box::new(make),
             stacks: Keyed::new(capacity, KeyStack::new(overflow)),
@@ -188,7 +188,7 @@ impl<L> AsRef<StackLayer<L>> for KeyStack<L> {
     }
 }
 
-impl<L> Family<L> {
+impl<L> StacksByKey<L> {
     fn stack(&self, key: &str) -> Arc<KeyStack<L>> {
         let key = &*short_key(key);
         let overflow = self.stacks.shared();
@@ -224,7 +224,7 @@ impl<L> KeyStack<L> {
     }
 
     /// Returns `inner` wrapped in this key's stack. The service is built once and then cloned.
-    fn service<S>(&self, inner: &Wrapped<S>) -> L::Service
+    fn service<S>(&self, inner: &InnerService<S>) -> L::Service
     where
         S: Clone,
         L: Layer<S, Service: Clone + Send + 'static>,
@@ -255,7 +255,7 @@ impl<L> Evictable for KeyStack<L> {
     }
 }
 
-impl<L: Send + Sync> PerKeyStacks for Family<L> {
+impl<L: Send + Sync> PerKeyStacks for StacksByKey<L> {
     fn all(&self) -> Vec<(Arc<str>, StackHandle)> {
         self.stacks
             .all()
@@ -278,9 +278,9 @@ impl<K: Clone, L> Clone for PerKeyLayer<K, L> {
     }
 }
 
-impl<L> fmt::Debug for Family<L> {
+impl<L> fmt::Debug for StacksByKey<L> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Family")
+        f.debug_struct("StacksByKey")
             .field("name", &self.name)
             .finish_non_exhaustive()
     }
@@ -291,7 +291,7 @@ impl<S: Clone, K: Clone, L> Layer<S> for PerKeyLayer<K, L> {
 
     fn layer(&self, inner: S) -> PerKey<S, K, L> {
         PerKey {
-            inner: Wrapped {
+            inner: InnerService {
                 service: inner,
                 id: Arc::default(),
             },
@@ -306,13 +306,13 @@ impl<S: Clone, K: Clone, L> Layer<S> for PerKeyLayer<K, L> {
 /// inner service is ready.
 #[derive(Debug)]
 pub struct PerKey<S, K, L> {
-    inner: Wrapped<S>,
+    inner: InnerService<S>,
     layer: PerKeyLayer<K, L>,
 }
 
 /// The inner service of a [`PerKey`] and of its clones.
 #[derive(Clone, Debug)]
-struct Wrapped<S> {
+struct InnerService<S> {
     service: S,
     id: Arc<InnerId>,
 }

@@ -18,16 +18,16 @@ use super::Client;
 pub trait Readable {
     type Layers;
 
-    fn readable(self) -> Self::Layers;
+    fn wrap_retry_classifier(self) -> Self::Layers;
 }
 
 impl<O, R: Readable, M, K, C, Y, T, I> Readable for Client<O, R, M, K, C, Y, T, I> {
     type Layers = Client<O, R::Layers, M, K, C, Y, T, I>;
 
-    fn readable(self) -> Self::Layers {
+    fn wrap_retry_classifier(self) -> Self::Layers {
         Client {
             outer: self.outer,
-            retry: self.retry.readable(),
+            retry: self.retry.wrap_retry_classifier(),
             middle: self.middle,
             bulkhead: self.bulkhead,
             breaker: self.breaker,
@@ -41,7 +41,7 @@ impl<O, R: Readable, M, K, C, Y, T, I> Readable for Client<O, R, M, K, C, Y, T, 
 impl<K, R, X> Readable for RetryLayer<K, R, X> {
     type Layers = RetryLayer<Reader<K>, R, X>;
 
-    fn readable(self) -> Self::Layers {
+    fn wrap_retry_classifier(self) -> Self::Layers {
         self.map_classifier(Reader)
     }
 }
@@ -49,7 +49,7 @@ impl<K, R, X> Readable for RetryLayer<K, R, X> {
 impl Readable for Identity {
     type Layers = Self;
 
-    fn readable(self) -> Self {
+    fn wrap_retry_classifier(self) -> Self {
         self
     }
 }

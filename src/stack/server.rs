@@ -19,7 +19,7 @@ use crate::timeout::{Fixed, TimeoutConfig, TimeoutLayer};
 use crate::trace::{TraceConfig, TraceServerLayer};
 use crate::value::Name;
 
-use super::builder::valid;
+use super::builder::expect_valid;
 use super::{Part, StackBuilder};
 
 /// The layers of a server, the outermost first: responses for rejections, trace, deadline, rate
@@ -90,14 +90,14 @@ pub type HttpServer = Server<
 impl StackBuilder<HttpServer> {
     pub(super) fn http(name: Name) -> Self {
         let trace = TraceServerLayer::new(name.clone());
-        let deadline = valid(DeadlineServerLayer::http(
+        let deadline = expect_valid(DeadlineServerLayer::http(
             name.clone(),
             DeadlineServerConfig::default(),
         ));
-        let bulkhead = valid(BulkheadLayer::http(name.clone(), BulkheadConfig::default()))
+        let bulkhead = expect_valid(BulkheadLayer::http(name.clone(), BulkheadConfig::default()))
             .classify(ByStatus)
             .for_server();
-        let timeout = valid(TimeoutLayer::http(name.clone(), TimeoutConfig::default()));
+        let timeout = expect_valid(TimeoutLayer::http(name.clone(), TimeoutConfig::default()));
         let parts = vec![
             Part::DeadlineServer(deadline.handle()),
             Part::Bulkhead(bulkhead.handle()),
@@ -263,7 +263,7 @@ impl<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
         RequestBodyLayer<ReqBody, NewBody>,
     > {
         let default = RequestBodyConfig::default();
-        let layer = valid(RequestBodyLayer::new(self.name().clone(), default, convert));
+        let layer = expect_valid(RequestBodyLayer::new(self.name().clone(), default, convert));
         self.without("request_body")
             .with(layer.handle())
             .set(config.into())

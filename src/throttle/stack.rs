@@ -1,7 +1,7 @@
 //! Adds the throttle to a client stack.
 
 use crate::retry::RetryLayer;
-use crate::stack::{ClientBuilder, Middle, WithRulesOf, valid};
+use crate::stack::{ClientBuilder, Middle, WithRulesOf, expect_valid};
 
 use super::{ThrottleConfig, ThrottleLayer};
 
@@ -37,7 +37,7 @@ impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout
         In,
     > {
         let name = self.name().clone();
-        let throttle = valid(ThrottleLayer::new(name, ThrottleConfig::default()));
+        let throttle = expect_valid(ThrottleLayer::new(name, ThrottleConfig::default()));
         let set = self.replace(throttle.handle()).set(config.into());
         set.map_middle(|(h, _, q)| (h, throttle, q))
     }

@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
 use crate::time::Instant;
-use crate::value::{current_name, spelling};
+use crate::value::{current_name, normalize_name};
 
 use super::SettingsError;
 use super::report::Unused;
@@ -90,8 +90,8 @@ impl Document {
         document.stacks = text.parse().map_err(|error: toml::de::Error| {
             let start = error.span().unwrap_or_default().start;
             let (before, after) = text.split_at_checked(start).unwrap_or((text, ""));
-            let why = format!("{}{}", error.message(), hint(before, after));
-            document.at(start, SettingsError::unreadable(why))
+            let why = format!("{}{}", error.message(), syntax_hint(before, after));
+            document.add_location(start, SettingsError::unreadable(why))
         })?;
         Ok(document)
     }
@@ -100,7 +100,7 @@ impl Document {
     /// lower case and `_`.
     pub(super) fn spell<'n>(&self, name: &'n str) -> Cow<'n, str> {
         match self.origin {
-            Origin::Environment(_) => spelling(name).into(),
+            Origin::Environment(_) => normalize_name(name).into(),
             Origin::File(_) | Origin::Text(_) | Origin::Applied => name.into(),
         }
     }
@@ -145,11 +145,11 @@ impl Document {
     }
 
     /// Adds the location to an error: the line of a file, or the name of a variable.
-    pub(super) fn at(&self, start: usize, error: SettingsError) -> SettingsError {
+    pub(super) fn add_location(&self, start: usize, error: SettingsError) -> SettingsError {
         let before = self.text.get(..start).unwrap_or_default();
         match &self.origin {
-            Origin::File(path) => error.after(before).in_file(path),
-            Origin::Text(name) => error.after(before).in_file(Path::new(name)),
+            Origin::File(path) => error.with_position(before).in_file(path),
+            Origin::Text(name) => error.with_position(before).in_file(Path::new(name)),
             Origin::Applied => error,
             Origin::Environment(_) => {
                 let variable = self.variables.get(before.matches('\n').count());
@@ -165,11 +165,11 @@ impl Document {
         let hint = "; for environment variables, see `Registry::load_env`";
         let allowed = [allowed, if is_variable { hint } else { "" }].concat();
         let error = SettingsError::invalid_value(&location.field, location.value, &allowed);
-        self.at(location.value_start, error)
+        self.add_location(location.value_start, error)
     }
 
     /// Reports that the last name of `path` is not one of the `known` names.
-    pub(super) fn unknown(
+    pub(super) fn unknown_name_error(
         &self,
         path: &[&str],
         missing: &'static str,
@@ -177,13 +177,13 @@ impl Document {
         known: Vec<&str>,
     ) -> SettingsError {
         let location = self.find(path);
-        let error = SettingsError::name(&location.field, missing, nearest, known);
-        self.at(location.key_start, error)
+        let error = SettingsError::unknown_name(&location.field, missing, nearest, known);
+        self.add_location(location.key_start, error)
     }
 }
 
 /// Returns the probable cause of a syntax error, if the parser's message hides it.
-fn hint(before: &str, after: &str) -> &'static str {
+fn syntax_hint(before: &str, after: &str) -> &'static str {
     let is_end = |letter| matches!(letter, '\r' | '\n');
     let start = before.rsplit(is_end).next();
     let end = after.split(is_end).next();

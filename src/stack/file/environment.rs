@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use toml::Value;
 
 use crate::stack::StackHandle;
-use crate::value::spelling;
+use crate::value::normalize_name;
 
 use super::SettingsError;
 use super::document::{Document, Origin};
@@ -26,11 +26,11 @@ pub(super) fn document(
         if let Some(path) = rest.strip_prefix(SEPARATOR) {
             let keys: Vec<_> = path
                 .split(SEPARATOR)
-                .map(|key| quoted(&spelling(key)))
+                .map(|key| quoted(&normalize_name(key)))
                 .collect();
             lines.push(format!("{} = {}\n", keys.join("."), to_toml(value)));
             names.push(name.clone());
-        } else if rest.starts_with('_') && names_a_layer(&spelling(rest), stacks) {
+        } else if rest.starts_with('_') && names_a_layer(&normalize_name(rest), stacks) {
             let why = format!(
                 "write two underscores between the names, as in {prefix}__STACK__PART__SETTING"
             );
@@ -46,7 +46,7 @@ pub(super) fn document(
 
 fn names_a_layer(name: &str, stacks: &[StackHandle]) -> bool {
     stacks.iter().any(|stack| {
-        let prefix = spelling(stack.name()) + "_";
+        let prefix = normalize_name(stack.name()) + "_";
         name.strip_prefix(&prefix).is_some_and(|rest| {
             stack
                 .parts()

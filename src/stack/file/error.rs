@@ -99,7 +99,7 @@ impl SettingsError {
     }
 
     /// Reports that the end of `field` is not one of the `known` names.
-    pub(super) fn name(
+    pub(super) fn unknown_name(
         field: &str,
         missing: &'static str,
         nearest: Option<&str>,
@@ -136,7 +136,7 @@ impl SettingsError {
     }
 
     /// Adds the line and the column. `before` is the text up to the error.
-    pub(super) fn after(mut self, before: &str) -> Self {
+    pub(super) fn with_position(mut self, before: &str) -> Self {
         let line = before.rsplit('\n').next().unwrap_or_default();
         self.position = Some(Position {
             line: before.matches('\n').count().saturating_add(1),

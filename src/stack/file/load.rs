@@ -109,7 +109,7 @@ impl Registry {
     /// ```
     pub fn load_text(&self, name: &str, text: Result<&[u8], &str>) {
         let origin = Origin::Text(name.to_owned());
-        let contents = text::copy(text);
+        let contents = text::copy_within_limit(text);
         if !self.has_seen(&origin, &contents) {
             self.reload(&origin, contents);
         }

@@ -5,7 +5,7 @@ const MAX_NAME_BYTES: usize = 128;
 
 /// Returns the known name of which `typed` is probably a misspelling.
 pub(super) fn nearest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
-    within(
+    nearest_within(
         typed.chars().count().div_ceil(3),
         typed,
         known.iter().copied(),
@@ -14,14 +14,14 @@ pub(super) fn nearest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
 
 /// As [`nearest`], but stricter, because an unknown stack name may belong to a stack that is built
 /// later. The names must be closer and have the same digits: `shard-2` is not a typo of `shard-1`.
-pub(super) fn misspelled<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
+pub(super) fn nearest_stack_name<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
     let digits = |name: &str| name.matches(char::is_numeric).collect::<String>();
     let own = digits(typed);
     let known = known.iter().copied().filter(|name| digits(name) == own);
-    within((typed.chars().count() / 3).min(2), typed, known)
+    nearest_within((typed.chars().count() / 3).min(2), typed, known)
 }
 
-fn within<'a>(
+fn nearest_within<'a>(
     max_edits: usize,
     typed: &str,
     known: impl Iterator<Item = &'a str>,
@@ -33,14 +33,14 @@ fn within<'a>(
     let length = typed.chars().count();
     let (distance, nearest) = known
         .filter(|name| name.chars().count().abs_diff(length) <= max_edits)
-        .map(|name| (distance(&typed, &name.to_lowercase()), name))
+        .map(|name| (edit_distance(&typed, &name.to_lowercase()), name))
         .min()?;
     (distance <= max_edits).then_some(nearest)
 }
 
 /// Returns the Levenshtein distance: the number of letters to add, remove or replace to turn `a`
 /// into `b`.
-fn distance(a: &str, b: &str) -> usize {
+fn edit_distance(a: &str, b: &str) -> usize {
     // The distances from the prefix of `a` that was read so far to each prefix of `b`.
     let mut distances: Vec<usize> = (0..=b.chars().count()).collect();
     for from in a.chars() {
@@ -72,7 +72,7 @@ mod tests {
             ("retires", "retry", 3),
             ("kitten", "sitting", 3),
         ] {
-            assert_eq!(distance(a, b), changes, "{a} {b}");
+            assert_eq!(edit_distance(a, b), changes, "{a} {b}");
         }
     }
 
@@ -90,10 +90,10 @@ mod tests {
     fn names_of_other_stacks_are_not_typos() {
         let known = ["orders", "shard-1", "Mail-API", "db"];
         for (typo, meant) in [("odrers", "orders"), ("mail_api", "Mail-API"), ("DB", "db")] {
-            assert_eq!(misspelled(typo, &known), Some(meant));
+            assert_eq!(nearest_stack_name(typo, &known), Some(meant));
         }
         for other in ["shard-2", "orders2", "export", "offers-eu", "s3"] {
-            assert_eq!(misspelled(other, &known), None, "{other}");
+            assert_eq!(nearest_stack_name(other, &known), None, "{other}");
         }
     }
 }

@@ -66,12 +66,12 @@ impl Plan {
             code: CodeSettings::of(stack),
             change: Change::default(),
         };
-        input.change = input.checked(stack, None)?;
+        input.change = input.validated_change(stack, None)?;
         // A key's own settings are unknown until its first call. So check its table against the
         // overflow stack's settings.
         for section in input.sections(None).iter().filter(|_| stack.keys.is_some()) {
             for (key, _) in section.get(KEYS).into_iter().flat_map(|keys| keys.entries) {
-                input.checked(stack, Some(key))?;
+                input.validated_change(stack, Some(key))?;
             }
         }
         let stack = stack.clone();
@@ -81,7 +81,7 @@ impl Plan {
     /// Changes the stack in place, and the stacks of its keys.
     pub(super) fn apply(self, log: &mut Differences, phase: Phase) {
         let Self { stack, input } = self;
-        log.overridden(&input.sections(None), &stack);
+        log.record_overridden(&input.sections(None), &stack);
         let mut unchanged = Vec::new();
         let store = || unchanged = input.store(input.change.clone(), &stack, None, phase);
         let Some(keys) = &stack.keys else {
@@ -121,7 +121,11 @@ impl PlanInput {
         Section::all(&self.documents, &self.name, key)
     }
 
-    fn checked(&self, stack: &StackHandle, key: Option<&str>) -> Result<Change, SettingsError> {
+    fn validated_change(
+        &self,
+        stack: &StackHandle,
+        key: Option<&str>,
+    ) -> Result<Change, SettingsError> {
         let sections = self.sections(key);
         let change = self.code.merge(&sections, |_, _| None)?;
         let Err((layer_id, error)) = stack.check(&change.configs, &change.sources) else {
@@ -133,7 +137,13 @@ impl PlanInput {
             .iter()
             .rev()
             .find_map(|each| each.out_of_range(&table, &error, &allowed));
-        let from_code = || Some(sections.last()?.contradicts(&table, &error, &allowed));
+        let from_code = || {
+            Some(
+                sections
+                    .last()?
+                    .contradiction_error(&table, &error, &allowed),
+            )
+        };
         // No section is left, so the code's settings return. They contradict a change that was made
         // through a handle.
         let unnamed = || SettingsError::unreadable(format!("{}.{error}", self.name));
@@ -202,7 +212,7 @@ impl PlanInput {
             let since = self
                 .sections(key)
                 .iter()
-                .filter_map(|section| section.since(&table))
+                .filter_map(|section| section.chaos_changed_at(&table))
                 .max()
                 .unwrap_or_else(time::now);
             if !part.apply_table(&self.name, is_named.then_some(config), since, phase) {

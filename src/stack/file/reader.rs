@@ -69,13 +69,16 @@ impl<'a> Reader<'a> {
     /// Adds this value's step to the path of an error.
     fn add_step<T>(self, result: Result<T, ReadError>) -> Result<T, ReadError> {
         result.map_err(|error| match self.step {
-            Some(Step::Key(key)) => error.within(key),
-            Some(Step::Position(position)) => error.within(&position.to_string()),
+            Some(Step::Key(key)) => error.prepend_to_path(key),
+            Some(Step::Position(position)) => error.prepend_to_path(&position.to_string()),
             None => error,
         })
     }
 
-    fn list<'de, V: Visitor<'de>>(items: &[Value], visitor: V) -> Result<V::Value, ReadError> {
+    fn visit_list<'de, V: Visitor<'de>>(
+        items: &[Value],
+        visitor: V,
+    ) -> Result<V::Value, ReadError> {
         let items = items
             .iter()
             .enumerate()
@@ -114,7 +117,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
             Value::Float(number) => visitor.visit_f64(*number),
             Value::Boolean(is_on) => visitor.visit_bool(*is_on),
             Value::Datetime(_) => Err(Error::invalid_type(Unexpected::Other("date"), &visitor)),
-            Value::Array(items) => Self::list(items, visitor),
+            Value::Array(items) => Self::visit_list(items, visitor),
             Value::Table(keys) => {
                 let keys = keys
                     .iter()
@@ -139,7 +142,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
             off if boolean(off) == Some(false) => &[][..],
             one => std::slice::from_ref(one),
         };
-        self.add_step(Self::list(items, visitor))
+        self.add_step(Self::visit_list(items, visitor))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(
@@ -160,7 +163,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
             let name = choices
                 .iter()
                 .find(|name| normalized(name).eq(normalized(typed)))?;
-            Some(Choice { name, settings })
+            Some(EnumVariant { name, settings })
         });
         self.add_step(match choice {
             Some(choice) => visitor.visit_enum(choice),
@@ -194,12 +197,12 @@ fn normalized(name: &str) -> impl Iterator<Item = char> {
 }
 
 /// A variant of an enum, such as `"fifo"` or `{ lifo_under_backlog = 0.5 }`.
-struct Choice<'a> {
+struct EnumVariant<'a> {
     name: &'static str,
     settings: Option<Reader<'a>>,
 }
 
-impl<'de> EnumAccess<'de> for Choice<'_> {
+impl<'de> EnumAccess<'de> for EnumVariant<'_> {
     type Error = ReadError;
     type Variant = Self;
 
@@ -209,7 +212,7 @@ impl<'de> EnumAccess<'de> for Choice<'_> {
     }
 }
 
-impl<'de> VariantAccess<'de> for Choice<'_> {
+impl<'de> VariantAccess<'de> for EnumVariant<'_> {
     type Error = ReadError;
 
     fn unit_variant(self) -> Result<(), ReadError> {
@@ -255,7 +258,7 @@ impl<'de> VariantAccess<'de> for Choice<'_> {
 }
 
 impl ReadError {
-    fn within(mut self, step: &str) -> Self {
+    fn prepend_to_path(mut self, step: &str) -> Self {
         self.path.insert(0, step.to_owned());
         self
     }
@@ -302,7 +305,7 @@ impl Error for ReadError {
     }
 
     fn unknown_field(name: &str, known: &'static [&'static str]) -> Self {
-        Self::from(Expectation::Name(known)).within(name)
+        Self::from(Expectation::Name(known)).prepend_to_path(name)
     }
 
     fn missing_field(name: &'static str) -> Self {

@@ -15,7 +15,7 @@ use super::error::quotable;
 use super::section::{KEYS, Section, to_table};
 
 /// The maximum number of changes or tables that a report names.
-const MAX_NAMED: usize = 20;
+const MAX_NAMES_IN_REPORT: usize = 20;
 
 /// The keys that lead to a table, such as `payments` and `retry`.
 pub(super) type Path = Vec<String>;
@@ -115,7 +115,7 @@ impl Differences {
     }
 
     /// Records the settings that have no effect, because a later source has another value.
-    pub(super) fn overridden(&mut self, sections: &[Section<'_>], stack: &StackHandle) {
+    pub(super) fn record_overridden(&mut self, sections: &[Section<'_>], stack: &StackHandle) {
         if sections.len() < 2 {
             return;
         }
@@ -136,14 +136,14 @@ impl Differences {
 
     fn push(&mut self, line: String) {
         if !self.is_full() {
-            let is_last = self.0.len() == MAX_NAMED;
+            let is_last = self.0.len() == MAX_NAMES_IN_REPORT;
             self.0
                 .push(if is_last { "and more".to_owned() } else { line });
         }
     }
 
     fn is_full(&self) -> bool {
-        self.0.len() > MAX_NAMED
+        self.0.len() > MAX_NAMES_IN_REPORT
     }
 }
 
@@ -169,16 +169,16 @@ impl Unused {
         }))
     }
 
-    pub(super) fn fill(&self, tables: BTreeSet<Path>) {
+    pub(super) fn replace_all(&self, tables: BTreeSet<Path>) {
         self.change(|all| *all = tables);
     }
 
     pub(super) fn remove(&self, path: &[&str]) {
-        self.change(|all| _ = all.remove(&owned(path)));
+        self.change(|all| _ = all.remove(&to_owned_path(path)));
     }
 
     pub(super) fn contains(&self, path: &[&str]) -> bool {
-        self.0.lock().paths.contains(&owned(path))
+        self.0.lock().paths.contains(&to_owned_path(path))
     }
 
     /// Returns the names of the first few unused tables. A key's table is unused until the first
@@ -189,7 +189,7 @@ impl Unused {
         let mut paths = all.paths.iter().filter(|path| with_keys || !is_key(path));
         let mut names: Vec<_> = paths
             .by_ref()
-            .take(MAX_NAMED)
+            .take(MAX_NAMES_IN_REPORT)
             .map(|path| quotable(&path.join(".")))
             .collect();
         let more = paths.count();
@@ -206,7 +206,7 @@ impl Unused {
     }
 }
 
-pub(super) fn owned(path: &[&str]) -> Path {
+pub(super) fn to_owned_path(path: &[&str]) -> Path {
     path.iter().copied().map(str::to_owned).collect()
 }
 

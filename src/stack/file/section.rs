@@ -15,7 +15,7 @@ use super::SettingsError;
 use super::document::Document;
 use super::names::nearest;
 use super::reader::{Expectation, ReadError, boolean, read};
-use super::report::owned;
+use super::report::to_owned_path;
 
 /// The keys that a section can have beside the names of layers.
 pub(super) const PRESET: &str = "preset";
@@ -104,8 +104,8 @@ impl<'a> Section<'a> {
     }
 
     /// Returns when a `chaos` table last changed.
-    pub(super) fn since(&self, table: &str) -> Option<Instant> {
-        let path = owned(&self.path_to(&[table]));
+    pub(super) fn chaos_changed_at(&self, table: &str) -> Option<Instant> {
+        let path = to_owned_path(&self.path_to(&[table]));
         let (_, since) = self.document.chaos_tables.get(&path)?;
         Some(*since)
     }
@@ -116,7 +116,7 @@ impl<'a> Section<'a> {
         for (name, value) in self.entries {
             // Layers are named in a stack's table (depth 1), or in a key's table (depth 3).
             if matches!(self.path.len(), 1 | 3) && name.starts_with("chaos") {
-                found.push((owned(&self.path_to(&[name])), value.clone()));
+                found.push((to_owned_path(&self.path_to(&[name])), value.clone()));
             } else if let Some(inner) = self.get(name).filter(|_| self.path.len() < 3) {
                 found.extend(inner.chaos_tables());
             }
@@ -187,7 +187,7 @@ impl<'a> Section<'a> {
     ) -> Result<PartConfig, SettingsError> {
         let mut keys = to_table(base);
         // Unset settings stay unset, so that they are derived from this section's settings.
-        let unset = base.unset();
+        let unset = base.unset_setting_names();
         keys.retain(|name, _| !unset.contains(&name));
         let mut own = self.settings(table, base.kind())?;
         if let (Some(Value::Table(earlier)), Some(Value::Table(weights))) =
@@ -201,7 +201,7 @@ impl<'a> Section<'a> {
             }
         }
         keys.extend(own);
-        config(base.kind(), keys).map_err(|error| {
+        read_layer_config(base.kind(), keys).map_err(|error| {
             let within_part = error.path.get(1..).unwrap_or_default();
             self.read_error(table, within_part, &error.expectation)
         })
@@ -231,7 +231,7 @@ impl<'a> Section<'a> {
     }
 
     /// Reports a setting from the code that contradicts this section.
-    pub(super) fn contradicts(
+    pub(super) fn contradiction_error(
         &self,
         table: &str,
         error: &ConfigError,
@@ -242,7 +242,7 @@ impl<'a> Section<'a> {
             .join(".");
         let error = SettingsError::invalid_value(&field, error.value(), allowed);
         self.document
-            .at(self.document.find(&self.path).key_start, error)
+            .add_location(self.document.find(&self.path).key_start, error)
     }
 
     fn read_error(&self, key: &str, inner: &[String], expectation: &Expectation) -> SettingsError {
@@ -260,7 +260,7 @@ impl<'a> Section<'a> {
                 let nearest = path.last().and_then(|name| nearest(name, &known));
                 let missing = "there is no such setting";
                 self.document
-                    .unknown(&self.path_to(&path), missing, nearest, known)
+                    .unknown_name_error(&self.path_to(&path), missing, nearest, known)
             }
         }
     }
@@ -271,7 +271,7 @@ impl<'a> Section<'a> {
 }
 
 /// Reads the settings of a layer.
-pub(super) fn config(kind: &str, keys: Table) -> Result<PartConfig, ReadError> {
+pub(super) fn read_layer_config(kind: &str, keys: Table) -> Result<PartConfig, ReadError> {
     read(&Table::from_iter([(kind.to_owned(), keys.into())]).into())
 }
 

@@ -222,7 +222,7 @@ impl SourceList {
             .collect::<Result<Vec<_>, _>>()?;
 
         if let Some(new) = &new {
-            new.unused.fill(unused);
+            new.unused.replace_all(unused);
         }
         let mut differences = Differences::default();
         for plan in plans {

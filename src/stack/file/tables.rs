@@ -12,10 +12,10 @@ use crate::stack::layer_id::TableName;
 
 use super::SettingsError;
 use super::document::Document;
-use super::names::{misspelled, nearest};
+use super::names::{nearest, nearest_stack_name};
 use super::reader::{Expectation, ReadError};
 use super::report::Path;
-use super::section::{KEYS, OPTIONAL, PRESET, Section, config};
+use super::section::{KEYS, OPTIONAL, PRESET, Section, read_layer_config};
 
 /// The maximum number of unknown names that are checked for typos. It keeps the time of a load
 /// linear.
@@ -47,15 +47,15 @@ pub(super) fn check(
             unused: &mut unused,
         };
         if check.stacks.is_empty() && check.is_strict(&[name]) && typo_checks.next().is_some() {
-            if let Some(meant) = misspelled(name, &known) {
+            if let Some(meant) = nearest_stack_name(name, &known) {
                 let missing = "there is no stack with this name";
-                let error = document.unknown(&[name], missing, Some(meant), known);
+                let error = document.unknown_name_error(&[name], missing, Some(meant), known);
                 return Err(error.with_advice("if it is built later, add `optional = true`"));
             }
         }
-        check.parts(&section, &[OPTIONAL, KEYS])?;
+        check.check_layer_tables(&section, &[OPTIONAL, KEYS])?;
         if section.entries.contains_key(KEYS) {
-            check.keys(&section)?;
+            check.check_key_tables(&section)?;
         }
     }
     Ok(unused)
@@ -71,7 +71,7 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
-    fn keys(&mut self, stack: &Section<'_>) -> Result<(), SettingsError> {
+    fn check_key_tables(&mut self, stack: &Section<'_>) -> Result<(), SettingsError> {
         let path = stack.path_to(&[KEYS]);
         let has_no_keys = self.stacks.iter().all(|stack| stack.keys.is_none());
         if has_no_keys && !self.stacks.is_empty() && self.is_strict(&path) {
@@ -80,13 +80,17 @@ impl Check<'_> {
         }
         let keys = stack.table(KEYS)?;
         for key in keys.entries.keys() {
-            self.parts(&keys.table(key)?, &[])?;
+            self.check_layer_tables(&keys.table(key)?, &[])?;
         }
         Ok(())
     }
 
     /// Checks each layer's table in a section. Skips the entries that are named in `others`.
-    fn parts(&mut self, section: &Section<'_>, others: &[&str]) -> Result<(), SettingsError> {
+    fn check_layer_tables(
+        &mut self,
+        section: &Section<'_>,
+        others: &[&str],
+    ) -> Result<(), SettingsError> {
         section.preset()?;
         let own: Vec<_> = self
             .stacks
@@ -147,7 +151,9 @@ impl Check<'_> {
         let path = section.path_to(&[table]);
         let outer = section.path_to(&[]);
         let missing = "this stack has no such part";
-        let error = section.document.unknown(&path, missing, nearest, known);
+        let error = section
+            .document
+            .unknown_name_error(&path, missing, nearest, known);
         let may_have_dot = self.stacks.is_empty() || outer.len() > 1;
         if may_have_dot && nearest.is_none() && section.get(table).is_some() {
             let name = outer.last().unwrap_or(&"");
@@ -167,7 +173,7 @@ fn check_without_stack(
     table: &str,
     kind: &str,
 ) -> Result<(), SettingsError> {
-    let Ok(default) = config(kind, Table::new()) else {
+    let Ok(default) = read_layer_config(kind, Table::new()) else {
         let allowed = "left out, because the program was built without the feature of this part";
         return Err(section
             .document
@@ -194,7 +200,7 @@ fn kind_of(table: &str) -> Option<&'static str> {
 
 /// Returns all kinds of layers. They are taken from the deserializer's error for an unknown kind.
 fn kinds() -> &'static [&'static str] {
-    match config("", Table::new()) {
+    match read_layer_config("", Table::new()) {
         Err(ReadError {
             expectation: Expectation::Choice(kinds),
             ..

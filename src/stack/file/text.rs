@@ -7,7 +7,7 @@ use std::path::Path;
 use super::SettingsError;
 
 /// The largest file, in bytes. A larger one is not a file of settings.
-const LIMIT: u64 = 1024 * 1024;
+const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 /// The bytes of a settings file, or the reason why it cannot be read.
 pub(super) type Contents = Result<Vec<u8>, String>;
@@ -25,8 +25,9 @@ pub(super) fn read(path: &Path) -> Contents {
         }
         let mut bytes = Vec::new();
         let file = File::open(path)?;
-        file.take(LIMIT.saturating_add(1)).read_to_end(&mut bytes)?;
-        if bytes.len() as u64 > LIMIT {
+        file.take(MAX_FILE_BYTES.saturating_add(1))
+            .read_to_end(&mut bytes)?;
+        if bytes.len() as u64 > MAX_FILE_BYTES {
             return Ok(Err("the file is larger than 1 MiB".to_owned()));
         }
         Ok(Ok(bytes))
@@ -38,9 +39,11 @@ pub(super) fn read(path: &Path) -> Contents {
 }
 
 /// Copies a text of up to 1 MiB.
-pub(super) fn copy(text: Result<&[u8], &str>) -> Contents {
+pub(super) fn copy_within_limit(text: Result<&[u8], &str>) -> Contents {
     match text? {
-        bytes if bytes.len() as u64 > LIMIT => Err("the text is larger than 1 MiB".to_owned()),
+        bytes if bytes.len() as u64 > MAX_FILE_BYTES => {
+            Err("the text is larger than 1 MiB".to_owned())
+        }
         bytes => Ok(bytes.to_vec()),
     }
 }
@@ -60,7 +63,7 @@ pub(super) fn decode(contents: &Contents) -> Result<String, SettingsError> {
     if let Some((before, _)) = text.split_once('\0') {
         let why = "there is a NUL character: the file was not written completely, or it is UTF-16 \
                    without a byte-order mark; save it again as UTF-8";
-        return Err(SettingsError::unreadable(why).after(before));
+        return Err(SettingsError::unreadable(why).with_position(before));
     }
     if text.trim().is_empty() {
         let why = "the file is empty, as after a write that failed; \
@@ -89,7 +92,7 @@ pub(super) fn check_end(text: &str, last: &str) -> Result<(), SettingsError> {
     if is_truncated {
         let why = "the file ends within a line, as after a write that stopped; \
                    if it is complete, add a line break at its end";
-        return Err(SettingsError::unreadable(why).after(text));
+        return Err(SettingsError::unreadable(why).with_position(text));
     }
     Ok(())
 }
@@ -99,7 +102,7 @@ fn utf8(bytes: &[u8]) -> Result<String, SettingsError> {
         let valid = bytes.get(..error.valid_up_to()).unwrap_or_default();
         let why = "this character is not UTF-8, perhaps because the file has a Windows code page; \
                    save it as UTF-8";
-        SettingsError::unreadable(why).after(&String::from_utf8_lossy(valid))
+        SettingsError::unreadable(why).with_position(&String::from_utf8_lossy(valid))
     })
 }
 
@@ -117,7 +120,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, SettingsError
 mod tests {
     use super::*;
 
-    fn error(bytes: &[u8]) -> String {
+    fn decode_error(bytes: &[u8]) -> String {
         let error = decode(&Ok(bytes.to_vec()))
             .unwrap_err()
             .in_file(Path::new("f"));
@@ -145,19 +148,19 @@ mod tests {
     #[test]
     fn decoding_error_has_its_line_and_column() {
         let code_page = b"[payments]\n# gr\xF6\xDFer\n";
-        assert!(error(code_page).starts_with("f:2:5: this character is not UTF-8"));
+        assert!(decode_error(code_page).starts_with("f:2:5: this character is not UTF-8"));
         let unmarked: Vec<u8> = "ab".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert!(error(&unmarked).starts_with("f:1:2: there is a NUL character"));
+        assert!(decode_error(&unmarked).starts_with("f:1:2: there is a NUL character"));
     }
 
     #[test]
     fn unfinished_files_are_rejected() {
-        assert!(error(b"[a]\nb = 1\0\0\0").starts_with("f:2:6: there is a NUL character"));
+        assert!(decode_error(b"[a]\nb = 1\0\0\0").starts_with("f:2:6: there is a NUL character"));
         let mut cut = utf16_of("[payments]", u16::to_le_bytes);
         cut.pop();
-        assert!(error(&cut).starts_with("f: the file is UTF-16, but was not written"));
+        assert!(decode_error(&cut).starts_with("f: the file is UTF-16, but was not written"));
         for empty in [&b""[..], b" \r\n", b"\xEF\xBB\xBF"] {
-            assert!(error(empty).starts_with("f: the file is empty"));
+            assert!(decode_error(empty).starts_with("f: the file is empty"));
         }
     }
 }

@@ -141,7 +141,7 @@ impl Original {
 }
 
 /// Returns the bytes of a body that is in memory.
-fn in_memory(body: &dyn Any) -> Option<&Bytes> {
+fn bytes_in_memory(body: &dyn Any) -> Option<&Bytes> {
     if let Some(body) = body.downcast_ref::<ReplayBody<Body>>() {
         return body.bytes();
     }
@@ -166,7 +166,7 @@ impl Outgoing {
     {
         let (parts, body) = request.into_parts();
         let mut redirect_check = RedirectCheck::default();
-        let body: Option<Body> = match in_memory(&body) {
+        let body: Option<Body> = match bytes_in_memory(&body) {
             Some(bytes) if bytes.is_empty() && parts.method.is_safe() => None,
             Some(bytes) => Some(Bytes::from_owner(redirect_check.mark(bytes.clone())).into()),
             None => Some(Body::wrap(redirect_check.mark(body))),
@@ -292,7 +292,7 @@ impl<'a> Transport<'a> {
         }
     }
 
-    fn count(&self, change: i32) {
+    fn add_to_sent_count(&self, change: i32) {
         let mut sent = self.attempts.sent.lock();
         *sent = sent.saturating_add_signed(change);
     }
@@ -418,12 +418,12 @@ impl Future for AttemptFuture<'_> {
         let this = self.get_mut();
         if !this.is_counted {
             this.is_counted = true;
-            this.transport.count(1);
+            this.transport.add_to_sent_count(1);
         }
         loop {
             let result = ready!(this.sent.as_mut().poll(cx));
             if result.as_ref().is_err_and(|error| error.is::<Unsent>()) {
-                this.transport.count(-1);
+                this.transport.add_to_sent_count(-1);
             }
             let mut response = result?;
             let unconditional_copy = this.unconditional_copy.take();

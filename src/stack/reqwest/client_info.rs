@@ -22,7 +22,7 @@ pub(super) struct ClientInfo {
 
 impl ClientInfo {
     /// Describes a request whose client has no id, as with `send_with`.
-    pub(super) fn any(client: &Client, request: Option<&reqwest::Request>) -> Self {
+    pub(super) fn without_id(client: &Client, request: Option<&reqwest::Request>) -> Self {
         Self {
             client: Some(client.clone()),
             id: None,
@@ -31,7 +31,7 @@ impl ClientInfo {
     }
 
     /// Describes a request of the client with this `id`.
-    pub(super) fn known(id: u64, client: &Client, request: &reqwest::Request) -> Self {
+    pub(super) fn with_id(id: u64, client: &Client, request: &reqwest::Request) -> Self {
         Self {
             client: Some(client.clone()),
             id: Some(id),
@@ -41,14 +41,14 @@ impl ClientInfo {
 
     /// Adds the client's default headers from which a switch reads the user. reqwest would add them
     /// only after the switch.
-    pub(super) fn add_users(&self, stack: &StackHandle, request: &mut Request) {
+    pub(super) fn add_user_headers(&self, stack: &StackHandle, request: &mut Request) {
         let names = stack.parts().iter().flat_map(|part| match part {
             Part::Switch(switch) => switch.user_headers(),
             _ => Vec::new(),
         });
         for name in names {
             if !request.headers().contains_key(&name) {
-                add_default(&self.text(), name, request);
+                add_default_header(&self.text(), name, request);
             }
         }
     }
@@ -59,10 +59,10 @@ impl ClientInfo {
 
     /// Adds a description of the client to the extensions of `request`, if `stack` has a cache.
     #[cfg(feature = "cache")]
-    pub(super) fn describe(&self, stack: &StackHandle, request: &mut Request) {
+    pub(super) fn describe_for_cache(&self, stack: &StackHandle, request: &mut Request) {
         if stack.parts().iter().any(|part| part.kind() == "cache") {
             let text = self.text();
-            add_default(&text, http::header::CACHE_CONTROL, request);
+            add_default_header(&text, http::header::CACHE_CONTROL, request);
             let is_ambiguous = !text.has_only_known_fields()
                 || (self.id.is_none() && !text.shows_all_headers())
                 || (self.timeout.is_some()
@@ -80,11 +80,11 @@ impl ClientInfo {
     }
 
     #[cfg(not(feature = "cache"))]
-    pub(super) const fn describe(&self, _: &StackHandle, _: &mut Request) {}
+    pub(super) const fn describe_for_cache(&self, _: &StackHandle, _: &mut Request) {}
 }
 
 /// Adds a default header as the client would.
-fn add_default(text: &ClientText, name: HeaderName, request: &mut Request) {
+fn add_default_header(text: &ClientText, name: HeaderName, request: &mut Request) {
     let Some(value) = text.default_header(&name) else {
         return;
     };

@@ -166,7 +166,7 @@ impl Middleware for StackMiddleware {
         extensions: &mut Extensions,
         _: Next<'_>,
     ) -> Result<Response, MiddlewareError> {
-        let client_info = ClientInfo::known(self.id, self.client.as_ref(), &request);
+        let client_info = ClientInfo::with_id(self.id, self.client.as_ref(), &request);
         let original = Original::for_chain(&request);
         let request = to_http(request, extensions)?;
         let written = Arc::new(Lock::new(extensions.clone()));
@@ -237,7 +237,12 @@ where
     B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + 'static,
 {
     fn send<'a>(&self, transport: Transport<'a>, request: call::Request) -> Sending<'a> {
-        let service = unsharded(|| self.layers().clone().readable().layer(transport.clone()));
+        let service = unsharded(|| {
+            self.layers()
+                .clone()
+                .wrap_retry_classifier()
+                .layer(transport.clone())
+        });
         transport.call_through(service, request)
     }
 }

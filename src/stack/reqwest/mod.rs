@@ -122,7 +122,7 @@ fn start(
     stack: &dyn HttpStack,
 ) -> reqwest::Result<(Transport<'static>, Sending<'static>)> {
     let (client, request) = builder.build_split();
-    let client_info = ClientInfo::any(&client, request.as_ref().ok());
+    let client_info = ClientInfo::without_id(&client, request.as_ref().ok());
     let request = request?;
     let attempts = Transport::new(
         client_info,
@@ -221,11 +221,16 @@ where
     fn send(&self, transport: Transport<'static>, mut request: Request) -> Sending<'static> {
         transport
             .client_info()
-            .add_users(self.handle(), &mut request);
+            .add_user_headers(self.handle(), &mut request);
         transport
             .client_info()
-            .describe(self.handle(), &mut request);
-        let service = unsharded(|| self.layers().clone().readable().layer(transport.clone()));
+            .describe_for_cache(self.handle(), &mut request);
+        let service = unsharded(|| {
+            self.layers()
+                .clone()
+                .wrap_retry_classifier()
+                .layer(transport.clone())
+        });
         transport.call_through(service, request)
     }
 }
