@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::error::ConfigError;
 
 /// Kubernetes kills a process 30 s after its SIGTERM.
-const LIMIT: Duration = Duration::from_secs(25);
+const DEFAULT_LIMIT: Duration = Duration::from_secs(25);
 /// The period of the readiness probe in [`guide::status`](crate::guide::status).
-const NOTICE: Duration = Duration::from_secs(5);
+const MAX_DEFAULT_NOTICE: Duration = Duration::from_secs(5);
 
 /// Settings of a [`Shutdown`](super::Shutdown).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct ShutdownConfig {
 impl Default for ShutdownConfig {
     fn default() -> Self {
         Self {
-            limit: LIMIT,
+            limit: DEFAULT_LIMIT,
             notice: None,
         }
     }
@@ -48,7 +48,7 @@ impl ShutdownConfig {
             return Err(ConfigError::new("limit", "0s", "above zero"));
         }
         match self.notice {
-            Some(notice) if notice >= self.workers_stop() => {
+            Some(notice) if notice >= self.time_until_workers_stop() => {
                 let allowed = "below three quarters of `limit`";
                 Err(ConfigError::new("notice", format!("{notice:?}"), allowed))
             }
@@ -57,16 +57,16 @@ impl ShutdownConfig {
     }
 
     /// Returns the time from the signal until the servers stop accepting.
-    pub(super) fn servers_stop(&self, has_readiness: bool) -> Duration {
+    pub(super) fn time_until_servers_stop(&self, has_readiness: bool) -> Duration {
         match self.notice {
             Some(notice) => notice,
-            None if has_readiness => self.limit_divided_by(5).min(NOTICE),
+            None if has_readiness => self.limit_divided_by(5).min(MAX_DEFAULT_NOTICE),
             None => Duration::ZERO,
         }
     }
 
     /// Returns the longest time from the signal until the workers are asked to stop.
-    pub(super) fn workers_stop(&self) -> Duration {
+    pub(super) fn time_until_workers_stop(&self) -> Duration {
         self.limit.saturating_sub(self.limit_divided_by(4))
     }
 

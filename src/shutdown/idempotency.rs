@@ -13,7 +13,7 @@ pub(super) struct IdempotencyLayers {
 
 impl IdempotencyLayers {
     /// Takes strong references to the stacks that exist now.
-    pub(super) fn hold(&mut self) {
+    pub(super) fn hold_stacks(&mut self) {
         let stacks = self.registries.iter().flat_map(Registry::stacks);
         self.stacks = stacks.collect();
     }

@@ -13,7 +13,7 @@ use crate::telemetry::{Labels, event, warning};
 use crate::value::Name;
 
 use super::idempotency::IdempotencyLayers;
-use super::stop::{Trigger, first};
+use super::stop::{Trigger, race};
 use super::tasks::{Role, Tasks};
 use super::{ShutdownConfig, ShutdownError, Stop, TaskOutput, signals};
 
@@ -51,7 +51,7 @@ impl Shutdown {
         let signals = signals::listen(trigger).map_err(|error| {
             ConfigError::new("signals", error, "available, or use `Shutdown::on`")
         })?;
-        Ok(Self::with(config, begin, signals))
+        Ok(Self::with_signals(config, begin, signals))
     }
 
     /// Creates a shutdown that begins when `signal` is ready, for tests and for signals of your
@@ -70,10 +70,10 @@ impl Shutdown {
             drop(trigger);
             pending::<()>().await;
         };
-        Ok(Self::with(config, begin, signals))
+        Ok(Self::with_signals(config, begin, signals))
     }
 
-    fn with(
+    fn with_signals(
         config: ShutdownConfig,
         begin: Stop,
         signals: impl Future<Output = ()> + Send + 'static,
@@ -182,7 +182,7 @@ impl Shutdown {
         let (config, mut idempotency, mut tasks) = (self.config, self.idempotency, self.tasks);
         let labels = Labels::new("shutdown", "process".into());
         let steps = async {
-            first(self.begin, tasks.until_failure()).await;
+            race(self.begin, tasks.until_failure()).await;
             let limit = config.limit;
             event(
                 &labels,
@@ -191,32 +191,32 @@ impl Shutdown {
             );
             let _closing =
                 ShutdownNotice::start(idempotency.registries.iter().map(Registry::id).collect());
-            let notice = sleep(config.servers_stop(!self.readiness_hooks.is_empty()));
-            let (workers_stop, limit) = (sleep(config.workers_stop()), sleep(limit));
+            let notice = sleep(config.time_until_servers_stop(!self.readiness_hooks.is_empty()));
+            let (workers_stop, limit) = (sleep(config.time_until_workers_stop()), sleep(limit));
             self.readiness_hooks.into_iter().for_each(|drain| drain());
-            idempotency.hold();
+            idempotency.hold_stacks();
             notice.await;
 
-            idempotency.hold();
+            idempotency.hold_stacks();
             drop(self.servers);
             let requests = async {
-                tasks.ended(Role::Server).await;
+                tasks.until_ended(Role::Server).await;
                 // The idempotency layers still accept new keys here, because workers may call them
                 // too.
                 idempotency.idle().await;
             };
-            first(requests, workers_stop).await;
+            race(requests, workers_stop).await;
 
             drop(self.workers);
             let rest = async {
-                tasks.ended(Role::Server).await;
-                tasks.ended(Role::Worker).await;
+                tasks.until_ended(Role::Server).await;
+                tasks.until_ended(Role::Worker).await;
                 idempotency.close();
                 idempotency.idle().await;
             };
-            first(rest, limit).await;
+            race(rest, limit).await;
         };
-        first(self.signals, steps).await;
+        race(self.signals, steps).await;
 
         idempotency.close();
         let cut_handlers = idempotency.running();

@@ -12,7 +12,7 @@ pub(super) fn listen(begin: Trigger) -> io::Result<impl Future<Output = ()> + Se
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     Ok(async move {
-        super::stop::first(terminate.recv(), interrupt.recv()).await;
+        super::stop::race(terminate.recv(), interrupt.recv()).await;
         drop(begin);
         interrupt.recv().await;
     })
@@ -24,7 +24,7 @@ pub(super) fn listen(begin: Trigger) -> io::Result<impl Future<Output = ()> + Se
     let mut terminate = tokio::signal::windows::ctrl_shutdown()?;
     let mut interrupt = tokio::signal::windows::ctrl_c()?;
     Ok(async move {
-        super::stop::first(terminate.recv(), interrupt.recv()).await;
+        super::stop::race(terminate.recv(), interrupt.recv()).await;
         drop(begin);
         interrupt.recv().await;
     })

@@ -46,7 +46,7 @@ impl Stop {
             self.await;
             Ok(())
         };
-        first(stopped, async { work.await.into_result() }).await
+        race(stopped, async { work.await.into_result() }).await
     }
 }
 
@@ -75,7 +75,7 @@ impl fmt::Debug for Stop {
 }
 
 /// Returns the output of the future that ends first, and drops the other one. `a` is polled first.
-pub(super) async fn first<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) -> T {
+pub(super) async fn race<T>(a: impl Future<Output = T>, b: impl Future<Output = T>) -> T {
     let (mut a, mut b) = (pin!(a), pin!(b));
     poll_fn(|cx| match a.as_mut().poll(cx) {
         Poll::Pending => b.as_mut().poll(cx),

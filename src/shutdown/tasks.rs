@@ -79,7 +79,7 @@ impl Tasks {
             .await;
     }
 
-    pub(super) async fn ended(&mut self, role: Role) {
+    pub(super) async fn until_ended(&mut self, role: Role) {
         self.until(|tasks| tasks.running.iter().all(|task| task.role != role))
             .await;
     }
@@ -93,7 +93,7 @@ impl Tasks {
 
     async fn until(&mut self, condition: impl Fn(&Self) -> bool) {
         poll_fn(|cx| {
-            self.collect(cx);
+            self.collect_finished(cx);
             if condition(self) {
                 Poll::Ready(())
             } else {
@@ -103,7 +103,7 @@ impl Tasks {
         .await;
     }
 
-    fn collect(&mut self, cx: &mut Context<'_>) {
+    fn collect_finished(&mut self, cx: &mut Context<'_>) {
         self.running.retain_mut(|task| {
             let Poll::Ready(ended) = Pin::new(&mut task.handle).poll(cx) else {
                 return true;

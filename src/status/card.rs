@@ -23,7 +23,7 @@ impl Display for StackView {
             f,
             "<h3><span>{name} <small>{role}</small></span> {headline}</h3>"
         )?;
-        self.dry_runs(f)?;
+        self.write_dry_runs(f)?;
         let has_switch = self.parts.iter().any(|part| part.table == "switch");
         match &self.recent {
             Some(traffic) if has_switch && traffic.calls == 0 && traffic.chart.is_empty() => {
@@ -32,15 +32,15 @@ impl Display for StackView {
             Some(traffic) => traffic.fmt(f)?,
             None => {}
         }
-        self.rows(f)?;
+        self.write_rows(f)?;
         let id = Escaped(name.as_str());
         if let Some(keys) = &self.keys {
-            key_lists(f, keys, &id)?;
+            write_key_lists(f, keys, &id)?;
         }
         write!(f, r#"<details data-id="settings {id}">"#)?;
         f.write_str("<summary>Settings</summary>")?;
         for part in &self.parts {
-            settings(f, &part.table, &part.settings)?;
+            write_settings(f, &part.table, &part.settings)?;
         }
         f.write_str("</details>")
     }
@@ -48,7 +48,7 @@ impl Display for StackView {
 
 impl StackView {
     /// Writes a box for each layer that is in a dry run.
-    fn dry_runs(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    fn write_dry_runs(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for part in &self.parts {
             let Some(DryRunCounts {
                 calls,
@@ -75,7 +75,7 @@ impl StackView {
     }
 
     /// Writes a row for the reasons of failures, and one for each layer.
-    fn rows(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    fn write_rows(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str("<dl>")?;
         let traffic = self.recent.as_ref();
         if let Some(traffic) = traffic.filter(|traffic| !traffic.reasons.is_empty()) {
@@ -92,17 +92,17 @@ impl StackView {
             }
         } else if self.stats().iter().any(|stats| stats.has_calls) {
             f.write_str("<dt>other keys</dt><dd>")?;
-            self.line(f)?;
+            self.write_stats_line(f)?;
             f.write_str("</dd>")?;
         }
         for part in self.parts.iter().filter(|part| part.stats.is_none()) {
-            limits(f, part, traffic.and_then(|traffic| traffic.attempt_p99))?;
+            write_time_limits(f, part, traffic.and_then(|traffic| traffic.attempt_p99))?;
         }
         f.write_str("</dl>")
     }
 
     /// Writes the stats of all layers on one line.
-    fn line(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    fn write_stats_line(&self, f: &mut Formatter<'_>) -> fmt::Result {
         for (at, stats) in self.stats().into_iter().enumerate() {
             write!(f, "{}{stats}", if at == 0 { "" } else { "; " })?;
         }
@@ -119,7 +119,11 @@ impl StackView {
 }
 
 /// Writes the row of a layer that has no stats. The row shows the layer's time limits.
-fn limits(f: &mut Formatter<'_>, part: &PartView, attempt_p99: Option<Latency>) -> fmt::Result {
+fn write_time_limits(
+    f: &mut Formatter<'_>,
+    part: &PartView,
+    attempt_p99: Option<Latency>,
+) -> fmt::Result {
     let (label, names, otherwise): (_, &[_], _) = match part.kind {
         "timeout" => ("timeout", &["limit"], "no limit"),
         "deadline" => ("deadline", &["total"], "no limit"),
@@ -181,23 +185,26 @@ impl Display for Traffic {
 }
 
 /// Writes the first few degraded keys, and an expandable list of the others.
-fn key_lists(f: &mut Formatter<'_>, keys: &Keys, id: &Escaped<'_>) -> fmt::Result {
+fn write_key_lists(f: &mut Formatter<'_>, keys: &Keys, id: &Escaped<'_>) -> fmt::Result {
     let shown = keys.degraded.min(KEYS_MAX);
-    key_list(f, keys.listed.iter().take(shown))?;
+    write_key_list(f, keys.listed.iter().take(shown))?;
     let others @ 1.. = keys.total.saturating_sub(shown) else {
         return Ok(());
     };
     let label = if shown == 0 { "Keys" } else { "More keys" };
     write!(f, r#"<details data-id="keys {id}">"#)?;
     write!(f, "<summary>{label}: {others}</summary>")?;
-    key_list(f, keys.listed.iter().skip(shown))?;
+    write_key_list(f, keys.listed.iter().skip(shown))?;
     if let more @ 1.. = keys.total.saturating_sub(keys.listed.len()) {
         write!(f, "<p>{more} more keys</p>")?;
     }
     f.write_str("</details>")
 }
 
-fn key_list<'a>(f: &mut Formatter<'_>, keys: impl Iterator<Item = &'a StackView>) -> fmt::Result {
+fn write_key_list<'a>(
+    f: &mut Formatter<'_>,
+    keys: impl Iterator<Item = &'a StackView>,
+) -> fmt::Result {
     f.write_str(r#"<ul class="keys">"#)?;
     for key in keys {
         let headline = Headline::of_stack(key.state);
@@ -211,9 +218,9 @@ fn key_list<'a>(f: &mut Formatter<'_>, keys: impl Iterator<Item = &'a StackView>
             }
             f.write_str("<br>")?;
         }
-        key.line(f)?;
+        key.write_stats_line(f)?;
         f.write_str("</p>")?;
-        key.dry_runs(f)?;
+        key.write_dry_runs(f)?;
         f.write_str("</li>")?;
     }
     f.write_str("</ul>")
@@ -226,13 +233,13 @@ impl Display for LayerStats {
 }
 
 /// Writes settings with dotted names, as they can be written in a settings file.
-fn settings(f: &mut Formatter<'_>, name: &str, value: &Value) -> fmt::Result {
+fn write_settings(f: &mut Formatter<'_>, name: &str, value: &Value) -> fmt::Result {
     let Value::Object(fields) = value else {
         let line = format!("{name} = {value}");
         return write!(f, "<code>{}</code>", Escaped(&line));
     };
     for (field, value) in fields {
-        settings(f, &format!("{name}.{field}"), value)?;
+        write_settings(f, &format!("{name}.{field}"), value)?;
     }
     Ok(())
 }

@@ -22,14 +22,14 @@ impl Display for Charts<'_> {
             ("all", |point| point.calls.into()),
             ("failed", |point| point.failed.into()),
         ];
-        self.chart(f, bars, calls)?;
+        self.write_chart(f, bars, calls)?;
         let rate = Amount(calls / SLOT.as_secs_f64());
         write!(f, "<figcaption>calls/s, max {rate}</figcaption></figure>")?;
         let bars: [Bars; 2] = [
             ("all", |point| point.p99.unwrap_or_default().as_secs_f64()),
             ("p50", |point| point.p50.unwrap_or_default().as_secs_f64()),
         ];
-        self.chart(f, bars, p99.as_secs_f64())?;
+        self.write_chart(f, bars, p99.as_secs_f64())?;
         let p99 = Latency(p99);
         write!(f, "<figcaption>p99, max {p99}</figcaption>")?;
         f.write_str("</figure></div>")
@@ -38,7 +38,7 @@ impl Display for Charts<'_> {
 
 impl Charts<'_> {
     /// Opens a `<figure>` and writes its chart. The second series of bars is in front of the first.
-    fn chart(&self, f: &mut Formatter<'_>, rows: [Bars; 2], top: f64) -> fmt::Result {
+    fn write_chart(&self, f: &mut Formatter<'_>, rows: [Bars; 2], top: f64) -> fmt::Result {
         write!(f, r#"<figure><svg viewBox="0 0 {CHART_SLOTS} {HEIGHT}" "#)?;
         f.write_str(r#"preserveAspectRatio="none" aria-hidden="true">"#)?;
         for (class, value) in rows {

@@ -81,7 +81,7 @@ impl Check {
     /// # Errors
     /// If the limit is out of range.
     pub fn timeout(mut self, limit: Duration) -> Result<Self, ConfigError> {
-        self.timeout = in_range("timeout", limit)?;
+        self.timeout = validate_duration("timeout", limit)?;
         Ok(self)
     }
 
@@ -91,7 +91,7 @@ impl Check {
     /// # Errors
     /// If the period is out of range.
     pub fn period(mut self, period: Duration) -> Result<Self, ConfigError> {
-        self.period = in_range("period", period)?;
+        self.period = validate_duration("period", period)?;
         Ok(self)
     }
 
@@ -113,7 +113,7 @@ impl Check {
     }
 }
 
-fn in_range(field: &'static str, value: Duration) -> Result<Duration, ConfigError> {
+fn validate_duration(field: &'static str, value: Duration) -> Result<Duration, ConfigError> {
     let range = Duration::from_millis(1)..=Duration::from_secs(24 * 3600);
     let error = || ConfigError::duration(field, value, "from 1 ms to 1 day");
     range.contains(&value).then_some(value).ok_or_else(error)

@@ -63,7 +63,7 @@ impl Counts {
         reasons
     }
 
-    fn with(&self, is_counted: impl Fn(Reason) -> bool) -> u32 {
+    fn calls_with_reason(&self, is_counted: impl Fn(Reason) -> bool) -> u32 {
         let counted = self
             .reasons
             .iter()
@@ -74,11 +74,11 @@ impl Counts {
 
     /// Returns the number of calls that failed or were rejected.
     pub(super) fn failed(&self) -> u32 {
-        self.with(|reason| reason != Reason::Cancelled)
+        self.calls_with_reason(|reason| reason != Reason::Cancelled)
     }
 
     pub(super) fn cancelled(&self) -> u32 {
-        self.with(|reason| reason == Reason::Cancelled)
+        self.calls_with_reason(|reason| reason == Reason::Cancelled)
     }
 
     /// Returns the duration that this percentage of the calls does not exceed.

@@ -132,7 +132,7 @@ impl Health {
     pub fn essential_circuit(self, stack: impl Into<String>) -> Self {
         let (registry, stack) = (self.shared.registry.clone(), stack.into());
         let name = format!("circuit of {stack}");
-        let check = Check::essential(move || ready(admits(&registry, &stack)));
+        let check = Check::essential(move || ready(check_circuits(&registry, &stack)));
         self.check(name, check)
     }
 
@@ -211,7 +211,7 @@ async fn tick(ticked: Arc<Lock<Instant>>) {
 }
 
 /// Returns an error if a circuit of this stack rejects all calls.
-fn admits(registry: &Registry, stack: &str) -> Result<(), &'static str> {
+fn check_circuits(registry: &Registry, stack: &str) -> Result<(), &'static str> {
     let stacks = registry.get(stack);
     let parts = stacks.iter().flat_map(StackHandle::parts);
     let circuits = parts.filter_map(|part| match part {

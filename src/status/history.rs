@@ -20,7 +20,7 @@ pub(super) const CHART_SLOTS: u32 = 60;
 const FAILURES_MIN: u64 = 3;
 const SLOW_CALLS_MIN: u32 = 10;
 /// A stack is slow only if its median exceeds the baseline p99 by more than this.
-const SLOWER_MIN: Duration = Duration::from_millis(100);
+const SLOWDOWN_MIN: Duration = Duration::from_millis(100);
 /// After this many slow slots (15 minutes), the higher latency becomes the new baseline.
 const SLOW_SLOTS_MAX: u32 = 180;
 
@@ -32,7 +32,7 @@ pub(super) struct History {
     compared_until: u32,
     /// The baseline latency: a moving average of the p99 of healthy slots.
     baseline: Option<Duration>,
-    slow: Option<Slow>,
+    slow: Option<SlowStreak>,
     failing_since: Option<u32>,
     last_attempt_failure: Option<Reason>,
 }
@@ -50,7 +50,7 @@ pub(super) struct Point {
 
 /// Consecutive slots with a median above twice the baseline p99.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Slow {
+pub(super) struct SlowStreak {
     pub(super) since: u32,
     calls: u32,
     pub(super) median: Duration,
@@ -95,7 +95,7 @@ impl History {
         let complete = self.points.iter().copied();
         let complete = complete.filter(|point| (self.compared_until..now).contains(&point.slot));
         for point in complete.collect::<Vec<_>>() {
-            self.compare(point);
+            self.compare_with_baseline(point);
         }
         self.compared_until = now;
         if self.window.is_empty() {
@@ -110,11 +110,12 @@ impl History {
         let is_failing = |(failures, calls)| failures > 0 && share.is_reached(failures, calls);
         let start = self.window.front()?.0;
         let window = self.points.iter().filter(|point| point.slot >= start);
-        let (failures, _) = unsuccessful(self.points.iter());
-        if failures < FAILURES_MIN || !is_failing(unsuccessful(window.clone())) {
+        let (failures, _) = count_unsuccessful_and_all(self.points.iter());
+        if failures < FAILURES_MIN || !is_failing(count_unsuccessful_and_all(window.clone())) {
             return None;
         }
-        let is_failing = |point: &&Point| is_failing(unsuccessful([*point].into_iter()));
+        let is_failing =
+            |point: &&Point| is_failing(count_unsuccessful_and_all([*point].into_iter()));
         let first = window.clone().find(is_failing).map_or(start, |it| it.slot);
         // With few calls, the failures can have started before the window.
         let earlier = self.points.iter().rev().filter(|point| point.slot < first);
@@ -127,7 +128,7 @@ impl History {
     }
 
     /// Compares a complete slot with the baseline latency.
-    fn compare(&mut self, point: Point) {
+    fn compare_with_baseline(&mut self, point: Point) {
         let (Some(median), Some(p99)) = (point.p50, point.p99) else {
             return;
         };
@@ -135,10 +136,10 @@ impl History {
         if point.slot.saturating_sub(since) >= SLOW_SLOTS_MAX {
             self.baseline = None;
         }
-        let limit = |baseline: Duration| baseline.saturating_add(baseline.max(SLOWER_MIN));
+        let limit = |baseline: Duration| baseline.saturating_add(baseline.max(SLOWDOWN_MIN));
         let calls = self.slow.map_or(0, |slow| slow.calls);
         let exceeded = self.baseline.filter(|baseline| median > limit(*baseline));
-        self.slow = exceeded.map(|baseline_p99| Slow {
+        self.slow = exceeded.map(|baseline_p99| SlowStreak {
             since,
             calls: calls.saturating_add(point.calls),
             median,
@@ -161,7 +162,7 @@ impl History {
         self.failing_since
     }
 
-    pub(super) fn slow(&self) -> Option<Slow> {
+    pub(super) fn slow_streak(&self) -> Option<SlowStreak> {
         self.slow.filter(|slow| slow.calls >= SLOW_CALLS_MIN)
     }
 
@@ -185,7 +186,7 @@ impl History {
 ///
 /// Cancelled calls count as unsuccessful only if they are more than half, because some callers
 /// always cancel early.
-fn unsuccessful<'a>(points: impl Iterator<Item = &'a Point>) -> (u64, u64) {
+fn count_unsuccessful_and_all<'a>(points: impl Iterator<Item = &'a Point>) -> (u64, u64) {
     let (mut calls, mut failed, mut cancelled) = (0_u64, 0_u64, 0_u64);
     for point in points {
         calls = calls.saturating_add(point.calls.into());

@@ -139,12 +139,12 @@ impl Overview {
             time: date,
             uptime: Age::since(shared.began, now),
             changes: changes(&checks, all, now),
-            checks: checks.iter().map(|check| views.check(check)).collect(),
-            sources: sources.map(|source| views.source(source)).collect(),
+            checks: checks.iter().map(|check| views.check_view(check)).collect(),
+            sources: sources.map(|source| views.source_view(source)).collect(),
             stacks_total: all.len(),
             stacks_degraded,
             stacks: stacks
-                .map(|(state, (_, stack))| views.stack(stack, state).with_settings(stack))
+                .map(|(state, (_, stack))| views.stack_view(stack, state).with_settings(stack))
                 .collect(),
         }
     }
@@ -162,15 +162,15 @@ impl ViewBuilder<'_> {
         self.date.before(age)
     }
 
-    fn check(&self, check: &RunningCheck) -> CheckView {
+    fn check_view(&self, check: &RunningCheck) -> CheckView {
         let (results, now) = (check.results.lock(), self.collector.now);
         let health_state = results.health_state(now);
         CheckView {
             name: check.name.clone(),
             essential: check.is_essential,
             health_state,
-            changed: results.changed().map(|then| self.since(then)),
-            checked: results.checked().map(|then| Age::since(then, now)),
+            changed: results.changed_at().map(|then| self.since(then)),
+            checked: results.checked_at().map(|then| Age::since(then, now)),
             error: results
                 .error()
                 .filter(|_| health_state == HealthState::Fails)
@@ -178,7 +178,7 @@ impl ViewBuilder<'_> {
         }
     }
 
-    fn source(&self, source: SourceState) -> SourceView {
+    fn source_view(&self, source: SourceState) -> SourceView {
         let (error, rejected) = source.rejected.unzip();
         SourceView {
             name: Text::new(&source.name),
@@ -199,7 +199,7 @@ impl ViewBuilder<'_> {
         if is_open || history.is_some_and(|history| history.failing_since().is_some()) {
             State::Failing
         } else if is_limited
-            || history.is_some_and(|history| history.slow().is_some())
+            || history.is_some_and(|history| history.slow_streak().is_some())
             || stack.keys.iter().any(has_problem)
         {
             State::Degraded
@@ -208,7 +208,7 @@ impl ViewBuilder<'_> {
         }
     }
 
-    fn stack(&self, stack: &CollectedStack, state: State) -> StackView {
+    fn stack_view(&self, stack: &CollectedStack, state: State) -> StackView {
         let (parts, record) = (stack.stack.parts(), self.collector.record(stack));
         let role = parts.iter().find_map(|part| match part {
             Part::DeadlineServer(_) => Some("server"),
@@ -219,7 +219,7 @@ impl ViewBuilder<'_> {
             PartView::new(
                 layer_id.to_string(),
                 part,
-                self.dry_run(stack, layer_id),
+                self.dry_run_counts(stack, layer_id),
                 self.collector.now,
             )
         };
@@ -236,7 +236,7 @@ impl ViewBuilder<'_> {
 
     /// Adds up one layer's dry-run counts over a stack and its keys. A layer that several keys
     /// share is counted once.
-    fn dry_run(&self, stack: &CollectedStack, layer_id: LayerId) -> Option<DryRunCounts> {
+    fn dry_run_counts(&self, stack: &CollectedStack, layer_id: LayerId) -> Option<DryRunCounts> {
         let mut seen = HashSet::new();
         iter::once(stack)
             .chain(&stack.keys)
@@ -259,7 +259,9 @@ impl ViewBuilder<'_> {
         Keys {
             total: keys.len(),
             degraded: keys.partition_point(|(state, _)| *state != State::Healthy),
-            listed: listed.map(|(state, key)| self.stack(key, *state)).collect(),
+            listed: listed
+                .map(|(state, key)| self.stack_view(key, *state))
+                .collect(),
         }
     }
 }
@@ -285,7 +287,7 @@ fn changes(checks: &[Arc<RunningCheck>], stacks: &[CollectedStack], now: Instant
             HealthState::Fails => "check fails",
             HealthState::Passes | HealthState::Unknown => "check passes",
         };
-        let changed_at = results.changed();
+        let changed_at = results.changed_at();
         changes.extend(changed_at.map(|at| (at, check.name.as_str(), None, event)));
     }
     for stack in stacks {

@@ -107,10 +107,10 @@ impl Display for Overview {
             problems.fmt(f)?;
         }
         f.write_str("</header>")?;
-        self.cards(f)?;
-        section(f, "Checks", &self.checks)?;
-        section(f, "Sources of settings", &self.sources)?;
-        section(f, "Last changes", &self.changes)
+        self.write_cards(f)?;
+        write_section(f, "Checks", &self.checks)?;
+        write_section(f, "Sources of settings", &self.sources)?;
+        write_section(f, "Last changes", &self.changes)
     }
 }
 
@@ -121,7 +121,7 @@ impl Overview {
         stacks
     }
 
-    fn cards(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    fn write_cards(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.stacks.is_empty() {
             return Ok(());
         }
@@ -139,7 +139,7 @@ impl Overview {
 }
 
 /// Writes a list under a heading, or nothing if it is empty.
-fn section(f: &mut Formatter<'_>, title: &str, items: &[impl Display]) -> fmt::Result {
+fn write_section(f: &mut Formatter<'_>, title: &str, items: &[impl Display]) -> fmt::Result {
     if items.is_empty() {
         return Ok(());
     }

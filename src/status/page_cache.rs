@@ -80,16 +80,21 @@ impl PageCache {
         }
     }
 
-    const fn last(&self, format: Format) -> &Lock<Option<Arc<Rendered>>> {
+    const fn last_rendering(&self, format: Format) -> &Lock<Option<Arc<Rendered>>> {
         match format {
             Format::Page => &self.page,
             Format::Json => &self.json,
         }
     }
 
-    fn fresh(&self, format: Format, age_max: Duration, now: Instant) -> Option<Arc<Rendered>> {
+    fn fresh_rendering(
+        &self,
+        format: Format,
+        age_max: Duration,
+        now: Instant,
+    ) -> Option<Arc<Rendered>> {
         let age_max = age_max.max(self.rendering_ttl());
-        let last = self.last(format).lock().clone();
+        let last = self.last_rendering(format).lock().clone();
         last.filter(|last| now.saturating_duration_since(last.at) < age_max)
     }
 }
@@ -102,9 +107,11 @@ pub(super) async fn rendered(
     age_max: Duration,
 ) -> Arc<Rendered> {
     let now = time::now();
-    match shared.page_cache.fresh(format, age_max, now) {
+    match shared.page_cache.fresh_rendering(format, age_max, now) {
         Some(fresh) => fresh,
-        None => compute(shared, move |shared| render(shared, format, age_max, now)).await,
+        None => {
+            offload_if_many_stacks(shared, move |shared| render(shared, format, age_max, now)).await
+        }
     }
 }
 
@@ -112,7 +119,7 @@ fn render(shared: &Shared, format: Format, age_max: Duration, now: Instant) -> A
     let (page_cache, degraded_at) = (&shared.page_cache, *shared.degraded_at.lock());
     let mut collector = page_cache.collector.lock();
     // Another request may have rendered it in the meantime.
-    if let Some(fresh) = page_cache.fresh(format, age_max, now) {
+    if let Some(fresh) = page_cache.fresh_rendering(format, age_max, now) {
         return fresh;
     }
     let stacks = collector.run(&shared.registry, degraded_at, now);
@@ -127,7 +134,7 @@ fn render(shared: &Shared, format: Format, age_max: Duration, now: Instant) -> A
     };
     let (at, text) = (collector.now, text.into());
     let new = Arc::new(Rendered { at, title, text });
-    *page_cache.last(format).lock() = Some(Arc::clone(&new));
+    *page_cache.last_rendering(format).lock() = Some(Arc::clone(&new));
     new
 }
 
@@ -135,7 +142,7 @@ fn render(shared: &Shared, format: Format, age_max: Duration, now: Instant) -> A
 pub(super) async fn collect_periodically(shared: Weak<Shared>) {
     while let Some(shared) = shared.upgrade() {
         let now = time::now();
-        let next = compute(&shared, move |shared| {
+        let next = offload_if_many_stacks(&shared, move |shared| {
             let degraded_at = *shared.degraded_at.lock();
             let mut collector = shared.page_cache.collector.lock();
             collector.run(&shared.registry, degraded_at, now);
@@ -150,7 +157,7 @@ pub(super) async fn collect_periodically(shared: Weak<Shared>) {
 
 /// Runs `work`. With many stacks it runs on a blocking thread, because it would delay the other
 /// tasks of this thread.
-async fn compute<T: Send + 'static>(
+async fn offload_if_many_stacks<T: Send + 'static>(
     shared: &Arc<Shared>,
     work: impl Fn(&Shared) -> T + Copy + Send + 'static,
 ) -> T {

@@ -86,12 +86,12 @@ impl RecentResults {
     }
 
     /// Returns when the last result came.
-    pub(super) const fn checked(&self) -> Option<Instant> {
+    pub(super) const fn checked_at(&self) -> Option<Instant> {
         self.checked
     }
 
     /// Returns when the health state last changed, or `None` if the check has always passed.
-    pub(super) const fn changed(&self) -> Option<Instant> {
+    pub(super) const fn changed_at(&self) -> Option<Instant> {
         self.changed
     }
 

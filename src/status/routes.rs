@@ -25,7 +25,7 @@ use super::page;
 use super::page_cache::{Format, rendered};
 
 pub(super) fn probes<S: Clone + Send + Sync + 'static>(health: &Health) -> Router<S> {
-    finish(Router::new(), health)
+    add_health_routes(Router::new(), health)
 }
 
 pub(super) fn all<S: Clone + Send + Sync + 'static>(health: &Health) -> Router<S> {
@@ -33,10 +33,13 @@ pub(super) fn all<S: Clone + Send + Sync + 'static>(health: &Health) -> Router<S
         .route("/", get(status))
         .route("/state.json", get(state))
         .route("/events", get(events));
-    finish(page, health)
+    add_health_routes(page, health)
 }
 
-fn finish<S: Clone + Send + Sync + 'static>(page: Router<Health>, health: &Health) -> Router<S> {
+fn add_health_routes<S: Clone + Send + Sync + 'static>(
+    page: Router<Health>,
+    health: &Health,
+) -> Router<S> {
     page.route("/health/live", get(live))
         .route("/health/ready", get(is_ready))
         .route_layer(map_response(never_store))
@@ -52,23 +55,23 @@ async fn never_store(mut response: Response) -> Response {
 
 async fn live(State(Health { shared }): State<Health>) -> Response {
     if shared.is_live(time::now()) {
-        probe(StatusCode::OK, "live")
+        probe_response(StatusCode::OK, "live")
     } else {
-        probe(StatusCode::SERVICE_UNAVAILABLE, "stuck")
+        probe_response(StatusCode::SERVICE_UNAVAILABLE, "stuck")
     }
 }
 
 async fn is_ready(State(Health { shared }): State<Health>) -> Response {
     let unavailable = StatusCode::SERVICE_UNAVAILABLE;
     match shared.readiness(time::now()) {
-        Readiness::Ready => probe(StatusCode::OK, "ready"),
-        Readiness::Starting => probe(unavailable, "starting"),
-        Readiness::Failing => probe(unavailable, "failing"),
-        Readiness::Draining => probe(unavailable, "draining"),
+        Readiness::Ready => probe_response(StatusCode::OK, "ready"),
+        Readiness::Starting => probe_response(unavailable, "starting"),
+        Readiness::Failing => probe_response(unavailable, "failing"),
+        Readiness::Draining => probe_response(unavailable, "draining"),
     }
 }
 
-fn probe(code: StatusCode, status: &str) -> Response {
+fn probe_response(code: StatusCode, status: &str) -> Response {
     json(code, format!(r#"{{"status":"{status}"}}"#))
 }
 
@@ -93,13 +96,13 @@ async fn status(
          connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
          frame-ancestors 'none'"
     );
-    let page = page::page(&content, &base(&uri), &nonce);
+    let page = page::page(&content, &base_path(&uri), &nonce);
     ([(CONTENT_SECURITY_POLICY, policy)], Html(page)).into_response()
 }
 
 /// Returns the path from the page to the other routes. A browser resolves it from the last slash,
 /// and a nested page's path has no trailing slash.
-fn base(page: &Uri) -> String {
+fn base_path(page: &Uri) -> String {
     match page.path().rsplit_once('/') {
         None | Some((_, "")) => "./".to_owned(),
         Some((_, last)) => format!("./{last}/"),

@@ -107,7 +107,7 @@ impl fmt::Display for Escaped<'_> {
 mod tests {
     use super::*;
 
-    fn shown(raw: &str) -> String {
+    fn displayed_text(raw: &str) -> String {
         Text::new(raw).0
     }
 
@@ -120,19 +120,19 @@ mod tests {
 
     #[test]
     fn control_and_direction_characters_become_visible() {
-        assert_eq!(shown("a\0b\u{1b}[31m"), r"a\u{0}b\u{1b}[31m");
-        assert_eq!(shown("gpj.\u{202e}exe"), r"gpj.\u{202e}exe");
-        assert_eq!(shown("two\r\ndata: lines"), "two data: lines");
-        assert_eq!(shown("שלום हिन्दी"), "שלום हिन्दी");
-        assert_eq!(shown("\n"), "(empty)");
+        assert_eq!(displayed_text("a\0b\u{1b}[31m"), r"a\u{0}b\u{1b}[31m");
+        assert_eq!(displayed_text("gpj.\u{202e}exe"), r"gpj.\u{202e}exe");
+        assert_eq!(displayed_text("two\r\ndata: lines"), "two data: lines");
+        assert_eq!(displayed_text("שלום हिन्दी"), "שלום हिन्दी");
+        assert_eq!(displayed_text("\n"), "(empty)");
     }
 
     #[test]
     fn long_text_is_truncated_after_200_characters() {
-        assert_eq!(shown(&"ä".repeat(200)), "ä".repeat(200));
-        assert_eq!(shown(&"ä".repeat(201)), "ä".repeat(200) + "…");
+        assert_eq!(displayed_text(&"ä".repeat(200)), "ä".repeat(200));
+        assert_eq!(displayed_text(&"ä".repeat(201)), "ä".repeat(200) + "…");
         let url = format!("https://user:{}@db/", "x".repeat(300));
-        assert_eq!(shown(&url), "https://db/");
+        assert_eq!(displayed_text(&url), "https://db/");
     }
 
     #[test]

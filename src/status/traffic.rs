@@ -81,7 +81,7 @@ impl Traffic {
             attempt_p99: window.attempts.percentile(99).map(Latency),
             last_attempt_failure: history.last_attempt_failure().map(ReasonLabel),
             failing: history.failing_since().map(since),
-            slow: history.slow().map(|slow| Slowdown {
+            slow: history.slow_streak().map(|slow| Slowdown {
                 since: since(slow.since),
                 median: Latency(slow.median),
                 baseline_p99: Latency(slow.baseline_p99),
