@@ -58,7 +58,7 @@ impl Shared {
         }
         let (experiment, now) = (self.experiment.get(), time::now());
         if !experiment.is_running(now) {
-            self.end(now);
+            self.end_if_expired(now);
             return None;
         }
         let chosen = is_selected().then(|| experiment.choose_fault())??;
@@ -70,7 +70,7 @@ impl Shared {
         Some(chosen)
     }
 
-    fn end(&self, now: Instant) {
+    fn end_if_expired(&self, now: Instant) {
         let injected = self.injected.lock();
         // Another call may have ended the experiment first, or a new experiment may have started.
         if self.may_be_running.is_on() && !self.experiment.get().is_running(now) {

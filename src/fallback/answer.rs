@@ -82,13 +82,16 @@ impl<S: Clone + Send + 'static> Second<S> {
                 executed = Executed::Unknown;
                 service.call(request).await.ok().filter(accept)
             };
-            let response = until(deadline, deadline.scope(call)).await;
+            let response = run_until_deadline(deadline, deadline.scope(call)).await;
             response.ok_or(executed)
         })
     }
 }
 
-async fn until<T>(deadline: Deadline, call: impl Future<Output = Option<T>>) -> Option<T> {
+async fn run_until_deadline<T>(
+    deadline: Deadline,
+    call: impl Future<Output = Option<T>>,
+) -> Option<T> {
     let mut call = pin!(call);
     let mut timer = pin!(Timer::armed("fallback", deadline.instant()));
     poll_fn(|cx| match call.as_mut().poll(cx) {

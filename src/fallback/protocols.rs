@@ -92,12 +92,12 @@ impl<Q, B, T: Into<Bytes>> Answer<Request<Q>, Response<B>> for Http<FromFn<Respo
     }
 
     fn pass(response: Response<B>) -> Self::Response {
-        response.map(FallbackBody::own)
+        response.map(FallbackBody::primary)
     }
 
     fn substitute(fallback_response: Response<Bytes>, cause: Degraded) -> Self::Response {
         let (parts, body) = fallback_response.into_parts();
-        let body = FallbackBody::made(body, &parts.headers);
+        let body = FallbackBody::from_bytes(body, &parts.headers);
         mark_degraded(Response::from_parts(parts, body), cause)
     }
 }
@@ -129,11 +129,11 @@ where
     }
 
     fn pass(response: Response<B>) -> Self::Response {
-        response.map(FallbackBody::own)
+        response.map(FallbackBody::primary)
     }
 
     fn substitute(fallback_response: Response<T>, cause: Degraded) -> Self::Response {
-        mark_degraded(fallback_response.map(FallbackBody::second), cause)
+        mark_degraded(fallback_response.map(FallbackBody::secondary), cause)
     }
 }
 

@@ -63,7 +63,7 @@ where
         });
         let call_guard = Counted(CallGuard::start(layer.shared.hold()));
         ResponseFuture {
-            first: Admission::now(&mut self.inner, request, deadline, call_guard),
+            first: Admission::call_now(&mut self.inner, request, deadline, call_guard),
             plan,
             second: None,
             shared: layer.shared.hold(),

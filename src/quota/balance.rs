@@ -162,7 +162,7 @@ impl LimitBalance {
     }
 
     /// Returns the units that have certainly been refilled when this balance is `age` old.
-    pub(super) fn returned_in(&self, age: Duration) -> f64 {
+    pub(super) fn refilled_after(&self, age: Duration) -> f64 {
         match self.refill {
             Refill::Continuous { per_second, .. } => {
                 RATE_SAFETY_FACTOR * per_second * age.as_secs_f64()

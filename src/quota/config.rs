@@ -139,7 +139,7 @@ impl QuotaConfig {
 
     /// Returns the effective `max_report_age`. Its default must not cut short a `max_wait` that the
     /// user has set.
-    pub(super) fn report_age(&self) -> Duration {
+    pub(super) fn effective_max_report_age(&self) -> Duration {
         let has_limit = self.max_wait.is_set() && *self.max_wait < Duration::MAX;
         if has_limit && !self.max_report_age.is_set() {
             self.max_report_age.max(*self.max_wait)

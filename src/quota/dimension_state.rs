@@ -219,7 +219,7 @@ impl DimensionState {
             sent: charge.charged,
             received: now,
             reset: allowance.reset,
-            lifetime: call.config.report_age(),
+            lifetime: call.config.effective_max_report_age(),
             newest_call: call.newest_call,
         };
         // Responses can arrive out of order, so either report may be the newer one. The newer one
@@ -241,13 +241,13 @@ impl DimensionState {
         in_flight: f64,
         call: &FinishedCall<'_>,
     ) -> LimitBalance {
-        let (second, now) = (self.rounding.second(), call.now);
+        let (second, now) = (self.rounding.true_length_of_second(), call.now);
         let mut balance = LimitBalance::reported(allowance, call.config.clients, second, now);
         let later = call.ledger.since(call.charge.checkpoint).of(self.dimension)
             - self.dimension.cost(call.used);
         // The report may describe the start of the call or its end. The lower balance applies.
         let since_start =
-            later - balance.returned_in(now.saturating_duration_since(call.charge.charged));
+            later - balance.refilled_after(now.saturating_duration_since(call.charge.charged));
         let since_end = call.ledger.in_transit().of(self.dimension);
         let unseen = since_start.max(since_end).min(in_flight);
         balance.add(-unseen);

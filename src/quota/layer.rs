@@ -39,7 +39,7 @@ pub struct QuotaLayer<E = NoTokens, U = NoTokens, R = Unreported, X = Ambient> {
 pub(super) struct Shared {
     pub(super) switch: Toggle,
     pub(super) policy: Lock<Policy>,
-    fronts: [Front; QUEUES],
+    fronts: [QueueFront; QUEUES],
     pub(super) waiting: Gauge,
     pub(super) wait_time: Histogram,
     calls: Calls,
@@ -47,7 +47,7 @@ pub(super) struct Shared {
 
 /// The first position in a queue. Only the call in that position waits for the quota itself.
 #[derive(Debug)]
-pub(super) struct Front {
+pub(super) struct QueueFront {
     /// Has one permit, which the first call holds. The other calls wait for that permit.
     pub(super) slot: Semaphore,
     /// Wakes the first call.
@@ -61,7 +61,7 @@ impl Metered for Shared {
 }
 
 impl Shared {
-    pub(super) fn front(&self, queue: usize) -> &Front {
+    pub(super) fn front(&self, queue: usize) -> &QueueFront {
         let front = self.fronts.get(queue);
         front.unwrap_or_else(|| unreachable!("each queue has a front"))
     }
@@ -81,7 +81,11 @@ impl Shared {
 
     /// Runs `change` for a call in `queue`. If it is then another queue's turn, wakes the first
     /// call of that queue.
-    pub(super) fn in_queue<T>(&self, queue: usize, change: impl FnOnce(&mut Policy) -> T) -> T {
+    pub(super) fn change_and_wake_next<T>(
+        &self,
+        queue: usize,
+        change: impl FnOnce(&mut Policy) -> T,
+    ) -> T {
         let mut policy = self.policy.lock();
         let result = change(&mut policy);
         let next = policy.queues.next().filter(|next| *next != queue);
@@ -105,7 +109,7 @@ impl QuotaLayer {
         let shared = Shared {
             switch: Toggle::new(config.enabled),
             policy: Lock::new(Policy::new(config, time::now())),
-            fronts: array::from_fn(|_| Front {
+            fronts: array::from_fn(|_| QueueFront {
                 slot: Semaphore::new(1),
                 changed: Notify::new(),
             }),

@@ -10,7 +10,7 @@ use crate::failure_history::TTL_FROM_END;
 use crate::time::Instant;
 
 /// The weight of a new duration in the averages.
-const WEIGHT: f64 = 1.0 / 16.0;
+const SAMPLE_WEIGHT: f64 = 1.0 / 16.0;
 
 /// A duration counts for one or two periods, so that the slow calls of a fault are forgotten soon
 /// after it.
@@ -77,8 +77,8 @@ impl Durations {
     fn record(&mut self, duration: Duration) {
         let seconds = duration.as_secs_f64();
         let mean = self.mean.get_or_insert(seconds);
-        self.deviation += WEIGHT * ((seconds - *mean).abs() - self.deviation);
-        *mean += WEIGHT * (seconds - *mean);
+        self.deviation += SAMPLE_WEIGHT * ((seconds - *mean).abs() - self.deviation);
+        *mean += SAMPLE_WEIGHT * (seconds - *mean);
     }
 }
 

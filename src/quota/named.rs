@@ -13,7 +13,7 @@ use super::{Allowance, Dimension, Tokens};
 pub(super) const MAX_NAMES: usize = 16;
 
 /// The tokens of any call: a limit on requests ignores them.
-const CALL: Tokens = Tokens::new(0, 0);
+const NO_TOKENS: Tokens = Tokens::new(0, 0);
 
 /// The named limits of a quota.
 #[derive(Debug, Default)]
@@ -61,7 +61,7 @@ impl NamedLimits {
             return NamedWait::default();
         };
         limit.state.advance(max_age, now);
-        let wait = limit.state.wait(CALL);
+        let wait = limit.state.wait(NO_TOKENS);
         if is_certain || wait.is_zero() {
             return NamedWait {
                 limit: Some(index),
@@ -84,7 +84,7 @@ impl NamedLimits {
         let limit = named_wait.limit.filter(|_| named_wait.is_certain);
         let limit = limit.and_then(|index| self.limits.get(index));
         limit.map_or(Duration::ZERO, |limit| {
-            limit.state.least_wait_behind(CALL, ahead.into())
+            limit.state.least_wait_behind(NO_TOKENS, ahead.into())
         })
     }
 
@@ -94,7 +94,7 @@ impl NamedLimits {
             self.last_probe = Some(now);
         }
         if let Some(state) = self.state(named_wait.limit) {
-            return state.charge_call(CALL);
+            return state.charge_call(NO_TOKENS);
         }
         self.unassigned += 1.0;
         false
@@ -103,7 +103,7 @@ impl NamedLimits {
     /// Ends a call that was not sent.
     pub(super) fn refund(&mut self, charge: &Charge) {
         match self.state(charge.limit) {
-            Some(state) => state.refund(CALL),
+            Some(state) => state.refund(NO_TOKENS),
             None => self.unassigned -= 1.0,
         }
     }
@@ -111,7 +111,7 @@ impl NamedLimits {
     /// Ends a call that was sent.
     pub(super) fn end(&mut self, charge: &Charge) {
         match self.state(charge.limit) {
-            Some(state) => state.end(CALL),
+            Some(state) => state.end(NO_TOKENS),
             None => self.unassigned -= 1.0,
         }
     }
@@ -130,13 +130,15 @@ impl NamedLimits {
         let index = match report {
             Some((name, _)) => {
                 self.routes.learn(&call.charge.route, name);
-                self.index(name, has_waiters, call.now)
+                self.find_or_insert(name, has_waiters, call.now)
             }
             None => call.charge.limit,
         };
         if let Some(limit) = index.and_then(|index| self.limits.get_mut(index)) {
             limit.reported = call.now;
-            limit.state.advance(call.config.report_age(), call.now);
+            limit
+                .state
+                .advance(call.config.effective_max_report_age(), call.now);
             let allowance = report.map(|(_, allowance)| allowance);
             limit.state.report(allowance, self.unassigned, call);
         }
@@ -156,7 +158,7 @@ impl NamedLimits {
 
     /// Returns the index of a limit, and adds the limit if it is new. Returns `None` if all slots
     /// are in use.
-    fn index(
+    fn find_or_insert(
         &mut self,
         name: u64,
         has_waiters: impl Fn(usize) -> bool,

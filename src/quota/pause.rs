@@ -11,13 +11,13 @@ use super::dimension_state::Charge;
 use super::rounding::ROUNDED_WAIT;
 
 /// Probes are due after a sixteenth and after a quarter of a pause.
-const PROBES: &[u32] = &[16, 4];
+const PROBE_DIVISORS: &[u32] = &[16, 4];
 
 /// The waits that the service has asked for.
 #[derive(Debug, Default)]
 pub(super) struct Pause {
     current: Option<Wait>,
-    /// The remaining [`PROBES`] of the current pause.
+    /// The remaining [`PROBE_DIVISORS`] of the current pause.
     probes: &'static [u32],
     /// The number of the last call that a pause has delayed.
     last_held: u64,
@@ -53,7 +53,7 @@ impl Pause {
     }
 
     /// Returns the time until the next call can pass, which may be a probe.
-    pub(super) fn next_call(&self, now: Instant) -> Duration {
+    pub(super) fn time_until_next_call(&self, now: Instant) -> Duration {
         let remaining = self.remaining(now);
         let probe = || {
             // A probe in the second half proves nothing: a wait of 2 s may be 1.1 s rounded up.
@@ -72,7 +72,7 @@ impl Pause {
     }
 
     /// Records a response that is not a 429.
-    pub(super) fn accept(&mut self, charge: &Charge, now: Instant) {
+    pub(super) fn record_accepted(&mut self, charge: &Charge, now: Instant) {
         if let Some(length) = charge.probes_pause {
             self.too_long = Some(Wait { start: now, length });
             self.current.take_if(|wait| wait.length <= length);
@@ -80,7 +80,7 @@ impl Pause {
     }
 
     /// Records a 429 that asks for a wait of `length`.
-    pub(super) fn reject(&mut self, charge: &Charge, length: Duration, now: Instant) {
+    pub(super) fn record_rejected(&mut self, charge: &Charge, length: Duration, now: Instant) {
         let is_too_long = self.too_long.is_some_and(|wait| length <= wait.length);
         let confirms_pause = Some(length) <= charge.probes_pause;
         if is_too_long || confirms_pause || length <= self.remaining(now) {
@@ -90,7 +90,7 @@ impl Pause {
         let keeps_probes = extends_pause && !self.probes.is_empty();
         let may_be_too_long =
             length == ROUNDED_WAIT || charge.number <= self.last_held || keeps_probes;
-        self.probes = if may_be_too_long { PROBES } else { &[] };
+        self.probes = if may_be_too_long { PROBE_DIVISORS } else { &[] };
         self.current = Some(Wait { start: now, length });
     }
 }

@@ -103,7 +103,7 @@ impl Policy {
 
     pub(super) fn reconfigure(&mut self, config: QuotaConfig, now: Instant) {
         self.advance(now);
-        self.each(|state| state.configure(&config, now));
+        self.for_each_dimension(|state| state.configure(&config, now));
         self.config = config;
     }
 
@@ -171,13 +171,13 @@ impl Policy {
     pub(super) fn leave_queue(&mut self, call: &Call) {
         self.queues.leave(call.queue);
         self.oversized = self.oversized.saturating_sub(call.is_oversized.into());
-        self.each(|state| state.leave_queue(call.estimate));
+        self.for_each_dimension(|state| state.leave_queue(call.estimate));
     }
 
     /// Ends a call that was not sent.
     pub(super) fn refund(&mut self, charge: &Charge) {
         self.oversized = self.oversized.saturating_sub(charge.is_oversized.into());
-        self.each(|state| state.refund(charge.estimate));
+        self.for_each_dimension(|state| state.refund(charge.estimate));
         self.named.refund(charge);
         self.ledger.refund(charge.estimate);
     }
@@ -223,11 +223,11 @@ impl Policy {
             Some(_) if self.is_oversized(charge.estimate) => {}
             Some(wait) if named.is_some_and(|(_, limit)| is_cause_of_wait(limit, wait)) => {}
             Some(wait) => {
-                let wait = wait.min(self.config.report_age());
-                self.pause.reject(charge, wait, now);
+                let wait = wait.min(self.config.effective_max_report_age());
+                self.pause.record_rejected(charge, wait, now);
             }
             None => {
-                self.pause.accept(charge, now);
+                self.pause.record_accepted(charge, now);
                 let elapsed = now.saturating_duration_since(charge.charged);
                 self.margin.record(elapsed);
             }
@@ -237,7 +237,7 @@ impl Policy {
     /// Replaces the estimate of a call by the tokens that it has used.
     pub(super) fn correct(&mut self, estimate: Tokens, used: Tokens, now: Instant) {
         self.advance(now);
-        self.each(|state| state.correct(estimate, used));
+        self.for_each_dimension(|state| state.correct(estimate, used));
         self.ledger.correct(estimate, used);
     }
 
@@ -245,7 +245,9 @@ impl Policy {
         self.advance(now);
         let mut remaining = self.states.each_mut().map(DimensionState::remaining);
         let mut waits = Vec::new();
-        let named = self.named.states(self.config.report_age(), now);
+        let named = self
+            .named
+            .states(self.config.effective_max_report_age(), now);
         for (index, state) in named.enumerate() {
             remaining[0] = remaining[0].into_iter().chain(state.remaining()).min();
             let ahead = self.queues.waiting_in(index).into();
@@ -256,21 +258,23 @@ impl Policy {
         QuotaSnapshot {
             remaining,
             waiting: self.queues.waiting(),
-            wait: self.longest(floor, |state| state.least_wait(Tokens::default(), false)),
+            wait: self.longest_wait(floor, |state| state.least_wait(Tokens::default(), false)),
         }
     }
 
     /// Returns true if replacing this state with a new one would not allow any more calls.
     pub(super) fn is_evictable(&mut self, now: Instant) -> bool {
         self.advance(now);
-        let named = self.named.states(self.config.report_age(), now);
+        let named = self
+            .named
+            .states(self.config.effective_max_report_age(), now);
         let mut states = self.states.iter_mut().chain(named);
         self.pause.remaining(now).is_zero() && states.all(|state| state.is_evictable(now))
     }
 
     fn pass(&mut self, call: &Call, named_wait: NamedWait, now: Instant) -> Decision {
         let mut probes_reset = self.named.charge_call(named_wait, now);
-        self.each(|state| probes_reset |= state.charge_call(call.estimate));
+        self.for_each_dimension(|state| probes_reset |= state.charge_call(call.estimate));
         self.calls = self.calls.saturating_add(1);
         self.oversized = self.oversized.saturating_add(call.is_oversized.into());
         Decision::Pass(Charge {
@@ -290,18 +294,18 @@ impl Policy {
     fn join_queue(&mut self, call: &Call, named_wait: NamedWait) {
         self.queues.join(call.queue, !named_wait.wait.is_zero());
         self.oversized = self.oversized.saturating_add(call.is_oversized.into());
-        self.each(|state| state.join_queue(call.estimate));
+        self.for_each_dimension(|state| state.join_queue(call.estimate));
     }
 
     fn end(&mut self, charge: &Charge) {
         self.oversized = self.oversized.saturating_sub(charge.is_oversized.into());
-        self.each(|state| state.end(charge.estimate));
+        self.for_each_dimension(|state| state.end(charge.estimate));
         self.named.end(charge);
     }
 
     fn advance(&mut self, now: Instant) {
-        let max_age = self.config.report_age();
-        self.each(|state| state.advance(max_age, now));
+        let max_age = self.config.effective_max_report_age();
+        self.for_each_dimension(|state| state.advance(max_age, now));
         self.ledger.advance(now);
         self.margin.advance(self.queues.waiting() > 0, now);
         let last_waiting = self.calls.saturating_add(self.queues.waiting().into());
@@ -334,13 +338,13 @@ impl Policy {
     /// Returns the time until all limits allow a call, if nothing else changes.
     fn next_wait(&mut self, call: &Call, now: Instant) -> (NamedWait, Duration) {
         self.advance(now);
-        let named_wait = self
-            .named
-            .named_wait(&call.route, self.config.report_age(), now);
-        let floor = named_wait.wait.max(self.pause.next_call(now));
+        let named_wait =
+            self.named
+                .named_wait(&call.route, self.config.effective_max_report_age(), now);
+        let floor = named_wait.wait.max(self.pause.time_until_next_call(now));
         (
             named_wait,
-            self.longest(floor, |state| state.wait(call.estimate)),
+            self.longest_wait(floor, |state| state.wait(call.estimate)),
         )
     }
 
@@ -360,12 +364,16 @@ impl Policy {
             .pause
             .remaining(now)
             .max(self.named.least_wait(named_wait, ahead));
-        self.longest(floor, |state| state.least_wait(estimate, is_first))
+        self.longest_wait(floor, |state| state.least_wait(estimate, is_first))
     }
 
     /// Returns the longest of `floor` and the waits of all dimensions, or zero if the layer is
     /// off.
-    fn longest(&self, floor: Duration, wait: impl Fn(&DimensionState) -> Duration) -> Duration {
+    fn longest_wait(
+        &self,
+        floor: Duration,
+        wait: impl Fn(&DimensionState) -> Duration,
+    ) -> Duration {
         if !self.config.enabled {
             return Duration::ZERO;
         }
@@ -373,7 +381,7 @@ impl Policy {
         waits.fold(floor, Duration::max)
     }
 
-    fn each(&mut self, change: impl FnMut(&mut DimensionState)) {
+    fn for_each_dimension(&mut self, change: impl FnMut(&mut DimensionState)) {
         self.states.iter_mut().for_each(change);
     }
 }

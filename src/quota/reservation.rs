@@ -117,7 +117,7 @@ impl Drop for Reservation {
             Stage::Empty => {}
             Stage::Queued(call) => {
                 self.call_guard
-                    .in_queue(call.queue, |policy| policy.leave_queue(call));
+                    .change_and_wake_next(call.queue, |policy| policy.leave_queue(call));
                 self.call_guard.waiting.decrement(1.0);
             }
             Stage::Charged(charge) => self.call_guard.change(|policy| policy.refund(charge)),
@@ -137,7 +137,7 @@ async fn wait_and_charge(
     since: Instant,
     allowed_wait: Duration,
 ) -> Result<Charge, Duration> {
-    runtime::needed_by("quota");
+    runtime::assert_present_for("quota");
     let left = |now: Instant| allowed_wait.saturating_sub(now.saturating_duration_since(since));
     loop {
         let (queue, front) = (call.queue, shared.front(call.queue));
@@ -147,7 +147,9 @@ async fn wait_and_charge(
         };
         while call.queue == queue {
             let now = time::now();
-            match shared.in_queue(queue, |policy| policy.admit_first(call, left(now), now)) {
+            match shared
+                .change_and_wake_next(queue, |policy| policy.admit_first(call, left(now), now))
+            {
                 Decision::Pass(charge) => return Ok(charge),
                 Decision::Reject(wait) => return Err(wait),
                 Decision::Wait(_) if call.queue != queue => {}

@@ -39,7 +39,7 @@ pub(super) struct Rounding {
 
 impl Rounding {
     /// Returns the true length of a reset of one second.
-    pub(super) fn second(&self) -> Duration {
+    pub(super) fn true_length_of_second(&self) -> Duration {
         ROUNDED_WAIT
             .checked_div(1 << self.halvings)
             .unwrap_or(ROUNDED_WAIT)

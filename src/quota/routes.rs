@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use crate::context::RouteParts;
 
 /// The number of prefixes of a route: the host, the first six path segments, and the method.
-const LEVELS: usize = 8;
+const PREFIXES_PER_ROUTE: usize = 8;
 /// The table is cleared when it would exceed this number of prefixes.
 const MAX_PREFIXES: usize = 1024;
 
 /// The hashes of the prefixes of a request, from its host alone to the whole route.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Route([u32; LEVELS]);
+pub(super) struct Route([u32; PREFIXES_PER_ROUTE]);
 
 /// The named limit of each prefix, as learned from responses.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl Route {
         Self(std::array::from_fn(|level| {
             let component = match level {
                 0 => host,
-                _ if level == LEVELS - 1 => method,
+                _ if level == PREFIXES_PER_ROUTE - 1 => method,
                 _ => segments.next().unwrap_or_default(),
             };
             // FNV-1a. A collision only puts a call under the wrong limit until its response.
@@ -58,7 +58,7 @@ impl Routes {
         if self.find(route) == Some((name, true)) {
             return;
         }
-        if self.0.len() > MAX_PREFIXES - LEVELS {
+        if self.0.len() > MAX_PREFIXES - PREFIXES_PER_ROUTE {
             self.0.clear();
         }
         let mut below = None;

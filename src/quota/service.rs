@@ -37,7 +37,7 @@ impl<S, E, U, R, X> Quota<S, E, U, R, X> {
         let _deadline = layer.stack_deadline.enter();
         let mut reservation = Reservation::new(layer.shared.hold());
         if !layer.shared.switch.is_on() {
-            return Admission::now(&mut self.inner, request, Deadline::NEVER, reservation);
+            return Admission::call_now(&mut self.inner, request, Deadline::NEVER, reservation);
         }
         let estimate = layer.estimate.count(&request).unwrap_or_default();
         let deadline = layer.context.deadline(&request).unwrap_or(Deadline::NEVER);
@@ -51,10 +51,12 @@ impl<S, E, U, R, X> Quota<S, E, U, R, X> {
             Route::new(RouteParts::of(&layer.context, &request)),
         );
         match reservation.admit(call, deadline.remaining(now), now) {
-            Decision::Pass(_) => Admission::now(&mut self.inner, request, deadline, reservation),
+            Decision::Pass(_) => {
+                Admission::call_now(&mut self.inner, request, deadline, reservation)
+            }
             Decision::Wait(allowed_wait) => {
                 let turn = reservation.wait(now, allowed_wait);
-                Admission::later(self.inner.clone(), request, now, deadline, turn)
+                Admission::after_permit(self.inner.clone(), request, now, deadline, turn)
             }
             Decision::Reject(wait) => Admission::rejected(reservation.reject(wait)),
         }

@@ -27,7 +27,7 @@ struct State {
 
 impl State {
     fn measured_in(&self, limits: &Limits) -> Arrivals {
-        limits.carry(&self.limits, self.arrivals)
+        limits.carry_over(&self.limits, self.arrivals)
     }
 
     fn convert(&mut self, limits: &Arc<Limits>) {

@@ -156,7 +156,7 @@ impl WarningCounter {
     }
 
     /// Returns the number of calls, and true if one of them was recent.
-    pub(super) fn seen(&self, now: Instant) -> (u64, bool) {
+    pub(super) fn count_and_is_recent(&self, now: Instant) -> (u64, bool) {
         let (calls, last) = *self.seen.lock();
         (calls, is_recent(last, now))
     }

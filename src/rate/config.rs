@@ -8,7 +8,7 @@ use crate::value::Rate;
 /// The maximum number of limits in a layer. Each key stores one arrival time for each limit.
 pub(super) const LIMITS_MAX: usize = 4;
 
-const QUEUE: u32 = 10_000;
+const DEFAULT_QUEUE: u32 = 10_000;
 
 /// Settings of a [`RateLayer`](super::RateLayer): the limits of each key, and the number of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +42,7 @@ impl Default for RateConfig {
             max_wait: Duration::ZERO,
             keys: 100_000,
             enabled: true,
-            queue: QUEUE,
+            queue: DEFAULT_QUEUE,
             trial: false,
         }
     }
@@ -119,7 +119,7 @@ impl RateConfig {
             let allowed = "at least 1; with a `max_wait` of zero, no call waits";
             return Err(ConfigError::new("queue", 0, allowed));
         }
-        if self.queue != QUEUE && self.max_wait.is_zero() {
+        if self.queue != DEFAULT_QUEUE && self.max_wait.is_zero() {
             let allowed = "left out, because no call waits while `max_wait` is zero";
             return Err(ConfigError::new("queue", self.queue, allowed));
         }
@@ -143,7 +143,7 @@ impl RateConfig {
     reason = "serde passes a reference"
 )]
 const fn is_default_queue(queue: &u32) -> bool {
-    *queue == QUEUE
+    *queue == DEFAULT_QUEUE
 }
 
 #[cfg(test)]

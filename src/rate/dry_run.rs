@@ -31,7 +31,7 @@ impl DryRunCall {
     pub(super) fn decide(self, settings: &Current, admitted: &mut Admitted) {
         admitted.is_dry_run = true;
         let shared = admitted.call_guard.shared().clone();
-        let caller = self.key.map(|key| CallerKey(key.own()));
+        let caller = self.key.map(|key| CallerKey(key.own_hash()));
         shared.dry_run.count_call();
         if self.deadline.has_passed(self.now) {
             return shared

@@ -74,7 +74,7 @@ impl Remote {
     }
 
     /// Returns the end of the store's grace period, unless it is over.
-    pub(super) fn grace(&self) -> Option<Instant> {
+    pub(super) fn grace_period_end(&self) -> Option<Instant> {
         *self.grace.lock()
     }
 
@@ -92,7 +92,7 @@ impl Remote {
 
     /// Records the response to a request. A quick response to a probe proves little, because the
     /// store may reject only writes.
-    pub(super) fn responded(&self, labels: &Labels, sent_at: Instant, is_probe: bool) {
+    pub(super) fn record_response(&self, labels: &Labels, sent_at: Instant, is_probe: bool) {
         let now = time::now();
         let waited = now.saturating_duration_since(sent_at);
         if waited < self.sharing.timeout {
@@ -106,7 +106,7 @@ impl Remote {
     }
 
     /// Records the failure of a request.
-    pub(super) fn failed(
+    pub(super) fn record_failure(
         &self,
         labels: &Labels,
         sent_at: Instant,

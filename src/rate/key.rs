@@ -37,11 +37,11 @@ impl RateKey {
         }
     }
 
-    pub(super) const fn own(self) -> u64 {
+    pub(super) const fn own_hash(self) -> u64 {
         self.own
     }
 
-    pub(super) const fn common(self) -> u64 {
+    pub(super) const fn common_hash(self) -> u64 {
         self.common
     }
 
@@ -62,13 +62,13 @@ impl RateKey {
     pub fn network(address: IpAddr, ipv6_prefix: u8) -> Self {
         Self::of(&match address {
             IpAddr::V4(_) => address,
-            IpAddr::V6(address) => client(address, ipv6_prefix),
+            IpAddr::V6(address) => client_address(address, ipv6_prefix),
         })
     }
 }
 
 /// Returns the IPv4 client in an IPv6 address, or else its network.
-fn client(address: Ipv6Addr, prefix: u8) -> IpAddr {
+fn client_address(address: Ipv6Addr, prefix: u8) -> IpAddr {
     let v4 = |high: u16, low: u16| Ipv4Addr::from(u32::from(high) << 16 | u32::from(low)).into();
     match address.segments() {
         // Mapped (RFC 4291), NAT64 (RFC 6052, RFC 8215) and 6to4 (RFC 3056).

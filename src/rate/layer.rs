@@ -303,8 +303,8 @@ impl LayerControl for RateHandle {
             units if keys == 0 => format!("{units} left"),
             _ => format!("for each key; keys: {keys}"),
         };
-        let (without_key, lacks_keys) = self.shared.buckets.without_key.seen(now);
-        let (table_full, is_full) = self.shared.buckets.table_full.seen(now);
+        let (without_key, lacks_keys) = self.shared.buckets.without_key.count_and_is_recent(now);
+        let (table_full, is_full) = self.shared.buckets.table_full.count_and_is_recent(now);
         let layer_stats =
             LayerStats::new("rate limit", format!("{}, {state}", limits.join(" and ")))
                 .note(

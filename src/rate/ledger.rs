@@ -30,8 +30,8 @@ pub(super) struct Ledger {
 impl Ledger {
     /// Converts all times from `old` to `new`.
     pub(super) fn convert(&mut self, old: &Limits, new: &Limits) {
-        self.confirmed = new.carry(old, self.confirmed);
-        self.unreported = new.carry_from(0, old, Arrivals(self.unreported)).0;
+        self.confirmed = new.carry_over(old, self.confirmed);
+        self.unreported = new.carry_over_from(0, old, Arrivals(self.unreported)).0;
     }
 
     /// Builds the store request for a call, and marks the locally admitted calls as reported. The

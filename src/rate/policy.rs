@@ -121,26 +121,26 @@ impl Limits {
 
     /// Converts arrival times from `old` to these limits, as of the time of the change (I6).
     #[inline]
-    pub(super) fn carry(&self, old: &Self, arrivals: Arrivals) -> Arrivals {
+    pub(super) fn carry_over(&self, old: &Self, arrivals: Arrivals) -> Arrivals {
         if ptr::eq(self, old) {
             return arrivals;
         }
         // A call that started before a change still has the older limits, so `old` may be newer
         // than `self`.
-        self.carry_from(self.since.max(old.since), old, arrivals)
+        self.carry_over_from(self.since.max(old.since), old, arrivals)
     }
 
-    /// Like [`carry`](Self::carry), for a change at the time `start`.
-    pub(super) fn carry_from(&self, start: u64, old: &Self, arrivals: Arrivals) -> Arrivals {
+    /// Like [`carry_over`](Self::carry_over), for a change at the time `start`.
+    pub(super) fn carry_over_from(&self, start: u64, old: &Self, arrivals: Arrivals) -> Arrivals {
         if self.rates == old.rates {
             return arrivals;
         }
         let mut carried = Arrivals::default();
-        for ((limit, arrival), rate) in self.of(&mut carried).zip(&self.rates) {
+        for ((limit, arrival), rate) in self.zip_with_arrivals(&mut carried).zip(&self.rates) {
             let position = rate.predecessor(&self.rates, &old.rates);
             let before = position.and_then(|position| old.all.iter().zip(arrivals.0).nth(position));
             if let Some((old, time)) = before {
-                *arrival = start.saturating_add(limit.carry(old, time.saturating_sub(start)));
+                *arrival = start.saturating_add(limit.carry_over(old, time.saturating_sub(start)));
             }
         }
         carried
@@ -169,7 +169,7 @@ impl Limits {
         let shares = u64::from(shares);
         let latest = now.saturating_add(self.max_wait);
         let mut at = now;
-        for (limit, arrival) in self.of(arrivals) {
+        for (limit, arrival) in self.zip_with_arrivals(arrivals) {
             let price = limit.price(cost);
             if price > limit.capacity {
                 return Decision::NeverPasses;
@@ -182,7 +182,7 @@ impl Limits {
         if at > latest || (at > now && at >= deadline) {
             return Decision::Exceeded(Duration::from_nanos(at.saturating_sub(now)));
         }
-        for (limit, arrival) in self.of(arrivals) {
+        for (limit, arrival) in self.zip_with_arrivals(arrivals) {
             let price = limit.price(cost).saturating_mul(shares);
             *arrival = at.max(*arrival).saturating_add(price);
         }
@@ -190,7 +190,7 @@ impl Limits {
     }
 
     pub(super) fn refund(&self, arrivals: &mut Arrivals, cost: u32) {
-        for (limit, arrival) in self.of(arrivals) {
+        for (limit, arrival) in self.zip_with_arrivals(arrivals) {
             *arrival = arrival.saturating_sub(limit.price(cost));
         }
     }
@@ -217,7 +217,7 @@ impl Limits {
     }
 
     #[inline]
-    fn of<'a>(
+    fn zip_with_arrivals<'a>(
         &'a self,
         arrivals: &'a mut Arrivals,
     ) -> impl Iterator<Item = (&'a Limit, &'a mut u64)> {
@@ -226,7 +226,7 @@ impl Limits {
 
     /// Returns the units that remain of each limit.
     pub(super) fn remaining(&self, mut arrivals: Arrivals, now: u64) -> Vec<Remaining> {
-        let limits = self.of(&mut arrivals).zip(&self.rates);
+        let limits = self.zip_with_arrivals(&mut arrivals).zip(&self.rates);
         let remaining = limits.map(|((limit, arrival), rate)| {
             let (units, more_after) = limit.remaining(arrival.saturating_sub(now));
             Remaining {
@@ -246,7 +246,7 @@ impl Limit {
     }
 
     /// Converts the time until `old` is full again to the time until this limit is.
-    fn carry(&self, old: &Self, used: u64) -> u64 {
+    fn carry_over(&self, old: &Self, used: u64) -> u64 {
         let scale = |time: u64| {
             let scaled = u128::from(time).saturating_mul(self.interval.into());
             let scaled = scaled.checked_div(old.interval.into()).unwrap_or(0);

@@ -16,7 +16,7 @@ fn limits(rates: impl Into<Vec<Rate>>) -> Limits {
     Limits::new(&config)
 }
 
-fn waiting(rates: impl Into<Vec<Rate>>, max_wait: Duration) -> Limits {
+fn limits_with_wait(rates: impl Into<Vec<Rate>>, max_wait: Duration) -> Limits {
     Limits::new(&RateConfig::default().limits(rates).max_wait(max_wait))
 }
 
@@ -72,7 +72,7 @@ fn cost_above_a_burst_never_passes() {
 
 #[test]
 fn calls_wait_in_order_up_to_the_longest_wait_i4() {
-    let limits = waiting([Rate::per_second(1)], Duration::from_secs(2));
+    let limits = limits_with_wait([Rate::per_second(1)], Duration::from_secs(2));
     let mut key = Arrivals::default();
     for turn in 0..3 {
         assert_eq!(
@@ -93,7 +93,7 @@ fn calls_wait_in_order_up_to_the_longest_wait_i4() {
 
 #[test]
 fn call_whose_turn_is_at_its_deadline_is_rejected() {
-    let limits = waiting([Rate::per_second(1)], Duration::MAX);
+    let limits = limits_with_wait([Rate::per_second(1)], Duration::MAX);
     let mut key = Arrivals::default();
     assert_eq!(limits.admit(&mut key, 1, 0, NEVER), Decision::At(0));
     assert_eq!(limits.admit(&mut key, 1, 0, SECOND), wait(SECOND));
@@ -119,7 +119,7 @@ fn wait_after_a_change_is_bounded_by_the_new_limit() {
 #[test]
 fn largest_numbers_do_not_overflow() {
     let most = Rate::new(1, Duration::from_secs(10 * 365 * 24 * 3600));
-    let limits = waiting([most], Duration::MAX);
+    let limits = limits_with_wait([most], Duration::MAX);
     let mut key = Arrivals::default();
     let late = u64::MAX / 2;
     assert_eq!(limits.admit(&mut key, 1, late, NEVER), Decision::At(late));
@@ -175,17 +175,17 @@ impl Model {
     }
 }
 
-fn below(rng: &Rng, end: u64) -> u64 {
+fn random_below(rng: &Rng, end: u64) -> u64 {
     rng.bits() % end
 }
 
 fn random_rates(rng: &Rng) -> Vec<Rate> {
     let rate = |at: u64| {
-        let count = u32::try_from(1 + below(rng, 20)).unwrap();
-        let period = Duration::from_nanos((at + 1) * (1 + below(rng, 1_000)));
-        Rate::new(count, period).burst(u32::try_from(1 + below(rng, 20)).unwrap())
+        let count = u32::try_from(1 + random_below(rng, 20)).unwrap();
+        let period = Duration::from_nanos((at + 1) * (1 + random_below(rng, 1_000)));
+        Rate::new(count, period).burst(u32::try_from(1 + random_below(rng, 20)).unwrap())
     };
-    let count = 1 + below(rng, 4);
+    let count = 1 + random_below(rng, 4);
     (0..count).map(rate).collect()
 }
 
@@ -194,12 +194,15 @@ fn random_calls_match_a_token_bucket_model() {
     for seed in 0..2_000 {
         let rng = Rng::seeded(seed);
         let rates = random_rates(&rng);
-        let (limits, mut model) = (waiting(rates.clone(), Duration::ZERO), Model::new(&rates));
+        let (limits, mut model) = (
+            limits_with_wait(rates.clone(), Duration::ZERO),
+            Model::new(&rates),
+        );
         let (mut key, mut now) = (Arrivals::default(), 0);
         for _ in 0..200 {
-            now += below(&rng, 100);
+            now += random_below(&rng, 100);
             model.advance(now);
-            let cost = 1 + below(&rng, 4);
+            let cost = 1 + random_below(&rng, 4);
             let (units, before) = (u32::try_from(cost).unwrap(), key);
             let admission = limits.admit(&mut key, units, now, NEVER);
             assert_eq!(admission, model.admit(cost), "seed {seed}, {rates:?}");
@@ -236,12 +239,15 @@ fn rate_holds_when_waiting_calls_are_cancelled_i1() {
     for seed in 0..1_000 {
         let rng = Rng::seeded(seed);
         let rates = random_rates(&rng);
-        let limits = waiting(rates.clone(), Duration::from_nanos(below(&rng, 2_000)));
+        let limits = limits_with_wait(
+            rates.clone(),
+            Duration::from_nanos(random_below(&rng, 2_000)),
+        );
         let (mut key, mut now) = (Arrivals::default(), 0);
         let mut calls: Vec<(u64, u64, Payment)> = Vec::new();
         for _ in 0..100 {
-            now += below(&rng, 100);
-            let cost = 1 + below(&rng, 3);
+            now += random_below(&rng, 100);
+            let cost = 1 + random_below(&rng, 3);
             let before = key;
             let admission = limits.admit(&mut key, u32::try_from(cost).unwrap(), now, NEVER);
             if let Decision::At(at) = admission {
@@ -251,8 +257,8 @@ fn rate_holds_when_waiting_calls_are_cancelled_i1() {
                 );
                 calls.push((at, cost, Payment { before, after: key }));
             }
-            if below(&rng, 3) == 0 && !calls.is_empty() {
-                let leaves = usize::try_from(below(&rng, calls.len() as u64)).unwrap();
+            if random_below(&rng, 3) == 0 && !calls.is_empty() {
+                let leaves = usize::try_from(random_below(&rng, calls.len() as u64)).unwrap();
                 if calls[leaves].0 > now {
                     calls.remove(leaves).2.undo(&mut key);
                 }
@@ -274,7 +280,7 @@ fn rate_holds_when_waiting_calls_are_cancelled_i1() {
 
 #[test]
 fn only_the_last_waiting_call_is_refunded_on_cancel() {
-    let limits = waiting([Rate::per_second(1)], Duration::MAX);
+    let limits = limits_with_wait([Rate::per_second(1)], Duration::MAX);
     let mut key = Arrivals::default();
     let mut call = || {
         let before = key;
@@ -297,14 +303,14 @@ fn random_change_neither_refills_nor_takes_units_i6() {
     for seed in 0..2_000 {
         let rng = Rng::seeded(seed);
         let (rates, new_rates) = (random_rates(&rng), random_rates(&rng));
-        let old = waiting(rates.clone(), Duration::ZERO);
-        let (mut key, now) = (Arrivals::default(), below(&rng, 10_000));
-        for _ in 0..below(&rng, 25) {
+        let old = limits_with_wait(rates.clone(), Duration::ZERO);
+        let (mut key, now) = (Arrivals::default(), random_below(&rng, 10_000));
+        for _ in 0..random_below(&rng, 25) {
             let _ = old.admit(&mut key, 1, now, NEVER);
         }
         let new = old.change(&RateConfig::default().limits(new_rates.clone()), now);
         let before = old.remaining(key, now);
-        for after in new.remaining(new.carry(&old, key), now) {
+        for after in new.remaining(new.carry_over(&old, key), now) {
             let (rate, burst) = (after.rate(), after.rate().units());
             let expected = rate
                 .predecessor(&new_rates, &rates)

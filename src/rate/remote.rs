@@ -155,9 +155,9 @@ impl SharedCall {
     async fn wait_for(&self, mut request: Request) -> Result<Duration, LocalDecision> {
         let (timeout, sent_at) = (self.remote.sharing.timeout, request.sent_at);
         // Half of a short deadline is left for the call itself.
-        let left = self.left(sent_at);
+        let left = self.time_left(sent_at);
         let allowed_wait = left.checked_div(2).unwrap_or(left);
-        let mut response = within(
+        let mut response = response_before(
             time::after(sent_at, allowed_wait.min(timeout)),
             &mut request,
         )
@@ -171,7 +171,7 @@ impl SharedCall {
                 return Err(self.continue_in_background(request, local));
             };
             let allowed_wait = allowed_wait.min(grace.saturating_duration_since(sent_at));
-            response = within(time::after(sent_at, allowed_wait), &mut request).await;
+            response = response_before(time::after(sent_at, allowed_wait), &mut request).await;
         }
         let Some(response) = response else {
             let local = self.use_share(request.call.is_some());
@@ -183,7 +183,7 @@ impl SharedCall {
 
     /// Returns the end of the store's grace period, if the local share has rejected the call.
     fn grace_for(&self, local: &LocalDecision) -> Option<Instant> {
-        self.remote.grace().filter(|_| local.is_err())
+        self.remote.grace_period_end().filter(|_| local.is_err())
     }
 
     /// Records a response, and returns its wait unless it is an error.
@@ -196,7 +196,7 @@ impl SharedCall {
         match wait {
             Ok(wait) => {
                 self.remote
-                    .responded(labels, request.sent_at, request.call.is_none());
+                    .record_response(labels, request.sent_at, request.call.is_none());
                 if let Some(call) = request.call {
                     self.update(|ledger, share| *share = ledger.confirm(&meters, call));
                 }
@@ -217,7 +217,7 @@ impl SharedCall {
             "the store failed, so this process admits its share of the rate limit"
         };
         self.remote
-            .failed(self.shared.calls().labels(), sent_at, message, cause);
+            .record_failure(self.shared.calls().labels(), sent_at, message, cause);
     }
 
     /// Lets a late request continue in a background task, and returns `local`.
@@ -244,7 +244,7 @@ impl SharedCall {
             request.sent_at,
             GRACE_PERIOD.max(self.remote.sharing.timeout),
         );
-        let Some(response) = within(ends, &mut request).await else {
+        let Some(response) = response_before(ends, &mut request).await else {
             return;
         };
         let wait = response.wait.as_ref().ok().copied();
@@ -278,13 +278,13 @@ impl SharedCall {
     }
 
     /// Returns the time until the deadline.
-    fn left(&self, now: Instant) -> Duration {
+    fn time_left(&self, now: Instant) -> Duration {
         let ends = self.deadline.instant();
         ends.map_or(Duration::MAX, |at| at.saturating_duration_since(now))
     }
 
     fn max_wait(&self, now: Instant) -> Duration {
-        let longest = self.limits.max_wait().min(self.left(now));
+        let longest = self.limits.max_wait().min(self.time_left(now));
         self.slot.as_ref().map_or(Duration::ZERO, |_| longest)
     }
 
@@ -301,7 +301,7 @@ impl SharedCall {
         let suffix = if self.is_dry_run { ":trial" } else { "" };
         match self.owner {
             Owner::Unkeyed => format!("{}:unkeyed{suffix}", &*name),
-            Owner::Key(key) => format!("{}:{:016x}{suffix}", &*name, key.common()),
+            Owner::Key(key) => format!("{}:{:016x}{suffix}", &*name, key.common_hash()),
             Owner::AllKeys => format!("{}:others{suffix}", &*name),
         }
     }
@@ -315,7 +315,7 @@ impl SharedCall {
         let left = self
             .slot
             .as_ref()
-            .map_or(Duration::ZERO, |_| self.left(now));
+            .map_or(Duration::ZERO, |_| self.time_left(now));
         let ends = arrival.saturating_add(time::nanos(left));
         let (decision, payment) = self.update(|ledger, share| {
             let before = *share;
@@ -340,7 +340,7 @@ impl SharedCall {
 }
 
 /// Returns the response to `request`, or `None` at `ends`.
-async fn within(ends: Option<Instant>, request: &mut Request) -> Option<StoreResponse> {
+async fn response_before(ends: Option<Instant>, request: &mut Request) -> Option<StoreResponse> {
     let mut timer = pin!(Timer::armed("rate", ends));
     poll_fn(|cx| match request.response.as_mut().poll(cx) {
         Poll::Ready(output) => Poll::Ready(Some(output)),

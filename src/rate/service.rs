@@ -53,7 +53,7 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
         };
         let settings = shared.settings.get();
         if !settings.config.enabled {
-            return Admission::now(&mut self.inner, request, Deadline::NEVER, admitted);
+            return Admission::call_now(&mut self.inner, request, Deadline::NEVER, admitted);
         }
         let now = time::now();
         let deadline = self.context.deadline(&request).unwrap_or(Deadline::NEVER);
@@ -67,7 +67,7 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
             };
             let _caller = enter_caller(call.key, true);
             call.decide(&settings, &mut admitted);
-            return Admission::now(&mut self.inner, request, Deadline::NEVER, admitted);
+            return Admission::call_now(&mut self.inner, request, Deadline::NEVER, admitted);
         }
         if deadline.has_passed(now) {
             let call_guard = &mut admitted.call_guard;
@@ -97,13 +97,13 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
                 slot: queue.and_then(|queue| QueueSlot::take(admitted.call_guard.shared(), queue)),
             };
             let turn = admitted.ask_store(shared_call);
-            return Admission::later(self.inner.clone(), request, now, deadline, turn);
+            return Admission::after_permit(self.inner.clone(), request, now, deadline, turn);
         }
         match admitted.charge(&settings, &bucket, cost, now, deadline) {
-            Ok(None) => Admission::now(&mut self.inner, request, deadline, admitted),
+            Ok(None) => Admission::call_now(&mut self.inner, request, deadline, admitted),
             Ok(Some(turn)) => {
                 let turn = admitted.wait(turn);
-                Admission::later(self.inner.clone(), request, now, deadline, turn)
+                Admission::after_permit(self.inner.clone(), request, now, deadline, turn)
             }
             Err(rejection) => Admission::rejected(rejection),
         }
@@ -115,7 +115,7 @@ impl<S, K, C, R, X> RateLimit<S, K, C, R, X> {
 #[inline]
 fn enter_caller(key: Option<RateKey>, is_dry_run: bool) -> Option<Entered<Caller>> {
     let own = key.map(|key| Caller {
-        key: CallerKey(key.own()),
+        key: CallerKey(key.own_hash()),
         is_dry_run,
     });
     let caller = match Caller::current() {

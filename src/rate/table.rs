@@ -15,7 +15,7 @@ use super::policy::{Limits, Usage};
 
 /// The number of keys that are checked for each new key. It is above one, so that capacity is freed
 /// faster than new keys arrive.
-const CHECKS: usize = 4;
+const CHECKS_PER_NEW_KEY: usize = 4;
 /// The smallest reserve. New keys use it if almost all others are near a limit.
 const MIN_RESERVE: usize = 64;
 
@@ -101,7 +101,7 @@ impl Table {
 
     /// Ends the protection of a few keys, if they are no longer near a limit.
     fn check_protected(&mut self, limits: &Limits, now: u64) {
-        for _ in 0..CHECKS {
+        for _ in 0..CHECKS_PER_NEW_KEY {
             let Some(key) = self.protected.pop_front() else {
                 break;
             };
@@ -119,7 +119,7 @@ impl Table {
     /// `others`.
     fn check_others(&mut self, limits: &Limits, now: u64) -> bool {
         let mut least: Option<(Usage, RateKey)> = None;
-        for _ in 0..CHECKS.min(self.others.len()) {
+        for _ in 0..CHECKS_PER_NEW_KEY.min(self.others.len()) {
             let key = self.others.pop_front();
             let Some((key, entry)) = key.and_then(|key| Some((key, self.entries.get_mut(&key)?)))
             else {

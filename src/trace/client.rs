@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use tower::{Layer, Service};
 
-use crate::context::{Carrier, recorded};
+use crate::context::{Carrier, recorded_span_context};
 use crate::telemetry::{self, Labels};
 use crate::value::{Name, Rng};
 
@@ -170,7 +170,7 @@ where
     fn call(&mut self, mut request: Req) -> Self::Future {
         if self.shared.handle.is_on() {
             match self.shared.writer {
-                Writer::Own | Writer::Forward => self.send(&mut request),
+                Writer::Own | Writer::Forward => self.write_context(&mut request),
                 Writer::Other => normalize(&mut request, TraceState::LIMIT, &self.shared.counters),
             }
         }
@@ -179,12 +179,12 @@ where
 }
 
 impl<S, M: Sampler> TraceClient<S, M> {
-    fn send<Req: Carrier>(&self, request: &mut Req) {
+    fn write_context<Req: Carrier>(&self, request: &mut Req) {
         let shared = &self.shared;
         let forwards = shared.writer == Writer::Forward;
         let attached = request.attached::<TraceContext>();
         // A recorded span is the callee's parent. A child of it would have an id that no span has.
-        let span = recorded()
+        let span = recorded_span_context()
             .filter(|span| attached.is_none_or(|context| context.trace_id() == span.trace_id()));
         let (call, origin) = if let Some(span) = span {
             (span, Origin::Current)

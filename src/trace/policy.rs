@@ -45,7 +45,7 @@ pub(super) fn receive<M: Sampler>(
         return new(new_trace, origin.unwrap_or(Origin::Minted));
     };
     if extracted.sampled.is_none() {
-        peer = decide(peer, sampler, None);
+        peer = decide_sampling(peer, sampler, None);
     }
     let restarted = match boundary {
         Boundary::Continue => {
@@ -78,10 +78,10 @@ pub(super) fn root<M: Sampler>(
     replaced: Option<&TraceContext>,
     rng: &Rng,
 ) -> TraceContext {
-    decide(TraceContext::root(rng), sampler, replaced)
+    decide_sampling(TraceContext::root(rng), sampler, replaced)
 }
 
-fn decide<M: Sampler>(
+fn decide_sampling<M: Sampler>(
     context: TraceContext,
     sampler: Option<&M>,
     replaced: Option<&TraceContext>,
@@ -139,7 +139,7 @@ mod tests {
 
     /// Normalizes a message and returns how often a field was set. Checks that the result is
     /// canonical.
-    fn sets(mut message: CountingCarrier) -> usize {
+    fn count_normalize_writes(mut message: CountingCarrier) -> usize {
         let context = TraceContext::extract(&message);
         let labels = Labels::new("trace_normalize", "n".into());
         normalize(&mut message, 512, &OriginCounters::new(&labels, &[]));
@@ -153,13 +153,16 @@ mod tests {
     #[test]
     fn only_non_canonical_fields_are_rewritten() {
         let valid = || CountingCarrier::default().with(TRACEPARENT, PARENT);
-        assert_eq!(sets(valid()), 0);
-        assert_eq!(sets(valid().with(TRACESTATE, "a=1,b=2")), 0);
+        assert_eq!(count_normalize_writes(valid()), 0);
+        assert_eq!(
+            count_normalize_writes(valid().with(TRACESTATE, "a=1,b=2")),
+            0
+        );
 
         for flags in ["00", "01", "02", "03"] {
             let parent = PARENT.replace("-01", &format!("-{flags}"));
             assert_eq!(
-                sets(CountingCarrier::default().with(TRACEPARENT, &parent)),
+                count_normalize_writes(CountingCarrier::default().with(TRACEPARENT, &parent)),
                 0
             );
         }
@@ -173,13 +176,16 @@ mod tests {
             PARENT.replace("-01", "-f1"),
         ] {
             let odd = CountingCarrier::default().with(TRACEPARENT, &parent);
-            assert_eq!(sets(odd), 1, "{parent}");
+            assert_eq!(count_normalize_writes(odd), 1, "{parent}");
         }
-        assert_eq!(sets(valid().with(TRACESTATE, "")), 1);
-        assert_eq!(sets(valid().with(TRACESTATE, "A=1")), 1);
-        assert_eq!(sets(valid().with(TRACESTATE, "a=1, b=2")), 2);
+        assert_eq!(count_normalize_writes(valid().with(TRACESTATE, "")), 1);
+        assert_eq!(count_normalize_writes(valid().with(TRACESTATE, "A=1")), 1);
         assert_eq!(
-            sets(valid().with(TRACESTATE, "a=1").with(TRACESTATE, "b=2")),
+            count_normalize_writes(valid().with(TRACESTATE, "a=1, b=2")),
+            2
+        );
+        assert_eq!(
+            count_normalize_writes(valid().with(TRACESTATE, "a=1").with(TRACESTATE, "b=2")),
             2
         );
     }
@@ -191,7 +197,7 @@ mod tests {
         TraceContext::read(&message, 512)
     }
 
-    fn never(_: &TraceContext, _: Option<&TraceContext>) -> bool {
+    fn panicking_sampler(_: &TraceContext, _: Option<&TraceContext>) -> bool {
         panic!("the sampler must not be called")
     }
 
@@ -200,7 +206,7 @@ mod tests {
         let received = receive(
             extracted(PARENT),
             Boundary::Continue,
-            Some(&never),
+            Some(&panicking_sampler),
             &Rng::thread(),
         );
         assert_eq!(received.origin, Origin::Continued);

@@ -192,7 +192,7 @@ mod tests {
 
     /// Checks that the samplers take about a tenth and a third, and that the third includes the
     /// tenth.
-    fn shares(rng: &Rng, tenth: impl Sampler, third: impl Sampler) {
+    fn assert_sampled_shares(rng: &Rng, tenth: impl Sampler, third: impl Sampler) {
         let (mut tenths, mut thirds) = (0, 0);
         for _ in 0..10_000 {
             let root = TraceContext::root(rng);
@@ -211,8 +211,8 @@ mod tests {
         println!("MAINSTAY_SEED={seed}");
         let rng = Rng::seeded(seed);
         let [tenth, third] = [0.1, 0.3].map(|share| Ratio::new(share).unwrap());
-        shares(&rng, ByRatio::new(tenth), ByRatio::new(third));
-        shares(&rng, ByThreshold::new(tenth), ByThreshold::new(third));
+        assert_sampled_shares(&rng, ByRatio::new(tenth), ByRatio::new(third));
+        assert_sampled_shares(&rng, ByThreshold::new(tenth), ByThreshold::new(third));
     }
 
     /// The expected values are the decisions of `TraceIdRatioBased` in `opentelemetry_sdk` 0.33.
