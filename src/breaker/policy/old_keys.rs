@@ -25,7 +25,11 @@ use super::Policy;
 /// the default window. It was chosen on eight cases, not from measured gaps between bursts.
 const OLD_KEY_PROBE_LIMIT: Duration = Duration::from_secs(10);
 
-/// The failures that the probes of one half-open period have returned, with new and with old keys.
+/// The failures that the probes of one half-open period have returned, with new and with old
+/// idempotency keys.
+///
+/// A key is old if an earlier call has used it, perhaps long ago. If that call failed, the server
+/// may respond with its stored failure, without running the handler.
 #[derive(Debug, Default)]
 pub(in crate::breaker) struct ProbeFailures {
     /// The probes that count as failed.
