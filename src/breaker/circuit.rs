@@ -266,9 +266,9 @@ impl Circuit {
     /// Records that a call has its response, but that its result comes later. Its age stops
     /// growing, so it can no longer become slow.
     pub(super) fn defer_recording(&self, permit: &mut Permit, now: Instant) {
-        permit.respond(self.shards.nanos(now));
+        permit.record_response(self.shards.nanos(now));
         if let Role::Call(Some(period)) = permit.role {
-            self.shards.respond(permit.epoch, period);
+            self.shards.record_response(permit.epoch, period);
             permit.role = Role::Call(None);
         }
     }
@@ -299,7 +299,7 @@ impl Circuit {
             self.record_failed_or_slow(&mut policy, permit, fault, now);
         }
         let expired = policy.expire(now, random);
-        let held = permit.held(self.shards.nanos(now));
+        let held = permit.time_since_admission(self.shards.nanos(now));
         let (result, decided) =
             policy.record_probe(permit.epoch, probe, failed_or_slow, held, now, random);
         if result == ProbeResult::Passed {
@@ -344,7 +344,7 @@ impl Circuit {
         let failed_or_slow =
             FailedOrSlow::new(fault.map(|it| it.failure), sample.slow).unwrap_or_default();
         let opened = self.evaluate_locked(&mut policy, failed_or_slow, now, random);
-        self.publish_after(policy, [None, opened], fault.and_then(|it| it.cause));
+        self.publish_with_failure(policy, [None, opened], fault.and_then(|it| it.cause));
     }
 
     /// Postpones the expiry after a failed or slow call, and adds a failure to the streak.
@@ -408,12 +408,12 @@ impl Circuit {
 
     /// Publishes the phase to the shards, releases the lock and reports the transitions.
     fn publish(&self, policy: MutexGuard<'_, Policy>, transitions: [Option<Transition>; 2]) {
-        self.publish_after(policy, transitions, None);
+        self.publish_with_failure(policy, transitions, None);
     }
 
     /// Like [`Self::publish`], and adds the `failure` to the log. Events are logged last, because a
     /// subscriber is user code and must not delay wake-ups.
-    fn publish_after(
+    fn publish_with_failure(
         &self,
         mut policy: MutexGuard<'_, Policy>,
         transitions: [Option<Transition>; 2],
@@ -442,7 +442,7 @@ impl Circuit {
     fn count_stale(&self) {
         // Ordering: Relaxed suffices; the counter is independent of other data.
         self.stale.fetch_add(1, Ordering::Relaxed);
-        self.reports.stale();
+        self.reports.count_stale();
     }
 
     /// Returns 64 random bits.
@@ -533,6 +533,6 @@ impl Circuit {
 
 impl Drop for Circuit {
     fn drop(&mut self) {
-        self.reports.end(self.state());
+        self.reports.remove_from_gauges(self.state());
     }
 }

@@ -94,7 +94,7 @@ pub(super) struct CancelGroups {
 impl CancelGroups {
     /// Returns true if a cancelled call counts as a separate failure, and not as part of a group.
     /// `streak` is the number of failures since the last success.
-    pub(super) fn counts(
+    pub(super) fn counts_separately(
         &mut self,
         config: &BreakerConfig,
         streak: u32,

@@ -279,7 +279,7 @@ impl LayerControl for BreakerHandle {
             .value("slow", slow)
             .value("last_cause", snapshot.last_cause().map(Cause::label))
             .value("failed_probations", probes);
-        Some(layer_stats.has_calls(calls > 0))
+        Some(layer_stats.with_has_calls(calls > 0))
     }
 
     fn prefetch(&self) {

@@ -137,7 +137,7 @@ impl CircuitLog {
         let message = message(transition);
         match entry {
             LogEntry::OutageBegins if transition.to == State::ForcedOpen => {
-                let effect = effect(transition.to);
+                let effect = effect_on_calls(transition.to);
                 event(labels, message, format_args!("{detail}; {effect}"));
             }
             LogEntry::OutageBegins => event(labels, message, format_args!("{detail}{reason}")),
@@ -159,7 +159,7 @@ impl CircuitLog {
                 event(labels, message, format_args!("{detail}: {summary}"));
             }
             LogEntry::Control => {
-                let effect = effect(transition.to);
+                let effect = effect_on_calls(transition.to);
                 event(labels, message, format_args!("{detail}; {effect}"));
             }
             LogEntry::Minor => minor_event(labels, message, format_args!("{detail}")),
@@ -280,7 +280,7 @@ fn message(transition: Transition) -> &'static str {
 }
 
 /// Returns the effect of a state on calls.
-const fn effect(state: State) -> &'static str {
+const fn effect_on_calls(state: State) -> &'static str {
     match state {
         State::Closed => "calls pass",
         State::Open | State::ForcedOpen => "all calls are rejected",

@@ -46,7 +46,7 @@ fn circuit(config: BreakerConfig, now: Instant) -> Arc<Circuit> {
     Arc::new(Circuit::new("loom".into(), config, now).unwrap())
 }
 
-fn transitions(circuit: &Circuit) -> usize {
+fn reported_transition_count(circuit: &Circuit) -> usize {
     circuit.reports.reported.lock().len()
 }
 
@@ -69,7 +69,7 @@ fn loom_concurrent_failures_open_the_circuit_once() {
             let call = thread::spawn(move || fail(&other, now));
             fail(&circuit, now);
             call.join().unwrap();
-            assert_eq!(transitions(&circuit), 1);
+            assert_eq!(reported_transition_count(&circuit), 1);
             assert_eq!(circuit.state(), State::Open);
         });
     }
@@ -96,7 +96,7 @@ fn loom_concurrent_calls_start_one_probe() {
         let mine = admit(&circuit);
         let others = call.join().unwrap();
         assert_eq!(usize::from(mine) + usize::from(others), 1);
-        assert_eq!(transitions(&circuit), 2);
+        assert_eq!(reported_transition_count(&circuit), 2);
     });
 }
 

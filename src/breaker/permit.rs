@@ -41,7 +41,7 @@ impl Permit {
     }
 
     /// Records that the response has arrived. The age of the call stops growing.
-    pub(super) fn respond(&mut self, now: u64) {
+    pub(super) fn record_response(&mut self, now: u64) {
         self.took = NonZeroU64::new(now.saturating_sub(self.started).max(1));
     }
 
@@ -58,7 +58,7 @@ impl Permit {
     }
 
     /// Returns the time since the call was admitted, also after its response.
-    pub(super) const fn held(&self, now: u64) -> Duration {
+    pub(super) const fn time_since_admission(&self, now: u64) -> Duration {
         Duration::from_nanos(now.saturating_sub(self.started))
     }
 }
@@ -72,9 +72,9 @@ mod tests {
         let mut permit = Permit::new(Epoch::FIRST, Role::Call(None), 3);
         assert_eq!(permit.age(5).as_nanos(), 2);
         assert_eq!(permit.age(2).as_nanos(), 0, "an earlier clock reading");
-        permit.respond(13);
+        permit.record_response(13);
         assert_eq!(
-            [permit.age(50), permit.held(50)].map(|it| it.as_nanos()),
+            [permit.age(50), permit.time_since_admission(50)].map(|it| it.as_nanos()),
             [10, 47]
         );
     }

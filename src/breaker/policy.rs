@@ -145,7 +145,7 @@ impl Policy {
             }
             _ => None,
         };
-        let (epoch, outage) = (self.epoch, self.outage(now));
+        let (epoch, outage) = (self.epoch, self.outage_age(now));
         let admission = match &mut self.state {
             CircuitState::Closed(ramp) => {
                 ramp.take_if(|ramp| ramp.is_over(now));
@@ -270,7 +270,9 @@ impl Policy {
         let usual = self.detector.history.usual_duration();
         let streak = self.detector.history.streak();
         how.is_failure(&self.config, age, usual)
-            && self.cancel_groups.counts(&self.config, streak, age, now)
+            && self
+                .cancel_groups
+                .counts_separately(&self.config, streak, age, now)
     }
 
     pub(super) fn phase(&self) -> Phase {

@@ -96,12 +96,12 @@ impl Reports {
         self.probes.decrement(1.0);
     }
 
-    pub(super) fn stale(&self) {
+    pub(super) fn count_stale(&self) {
         self.stale.increment(1);
     }
 
     /// Removes a circuit in this state from the gauges.
-    pub(super) fn end(&self, state: State) {
+    pub(super) fn remove_from_gauges(&self, state: State) {
         for_state(&self.states, state).decrement(1.0);
     }
 

@@ -133,7 +133,7 @@ impl Shards {
     }
 
     /// Records that a call has its response, and can no longer become slow.
-    pub(super) fn respond(&self, epoch: Epoch, period: Period) {
+    pub(super) fn record_response(&self, epoch: Epoch, period: Period) {
         let mut shard = self.by_thread.mine().lock();
         if shard.phase.epoch == epoch {
             shard.in_flight.end(period);

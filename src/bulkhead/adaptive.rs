@@ -52,7 +52,7 @@ impl Adaptive {
     /// Reads the settings from the semaphore, and passes the current limit to it and to the gauge.
     pub(super) fn publish(&self, semaphore: &Semaphore) {
         let (mut old, mut new) = (0, 0);
-        semaphore.adapt(|config| {
+        semaphore.set_adaptive_limit(|config| {
             let mut state = self.state.lock();
             state.configure(config);
             self.enabled.turn(state.gradient.is_some());
@@ -147,7 +147,7 @@ impl Measurement {
                 .gradient
                 .as_mut()
                 .and_then(|it| it.begin(in_flight, now));
-            sample.unwrap_or(Sample::outside(now))
+            sample.unwrap_or(Sample::outside_any_window(now))
         });
         sample.may_upload = may_upload;
         Self {

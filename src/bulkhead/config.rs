@@ -357,7 +357,7 @@ impl BulkheadConfig {
     }
 
     /// Returns true if the next permit goes to the newest call, when `waiting` calls are queued.
-    pub(super) fn newest_first(&self, waiting: u32) -> bool {
+    pub(super) fn serves_newest_first(&self, waiting: u32) -> bool {
         match self.order {
             Order::Fifo => false,
             Order::LifoUnderBacklog(share) => {
@@ -506,15 +506,17 @@ mod tests {
     fn backlog_starts_above_its_share_of_the_queue() {
         let half = Order::LifoUnderBacklog(Ratio::percent(50).unwrap());
         let lifo = BulkheadConfig::default().queue(9).order(half);
-        assert!(!lifo.newest_first(4), "half of nine, rounded down");
-        assert!(lifo.newest_first(5));
+        assert!(!lifo.serves_newest_first(4), "half of nine, rounded down");
+        assert!(lifo.serves_newest_first(5));
         let largest = lifo.clone().queue(u32::MAX);
-        assert!(largest.newest_first(u32::MAX) && !largest.newest_first(u32::MAX / 2));
+        assert!(
+            largest.serves_newest_first(u32::MAX) && !largest.serves_newest_first(u32::MAX / 2)
+        );
         let always = lifo
             .clone()
             .order(Order::LifoUnderBacklog(Ratio::ZERO))
             .queue(0);
-        assert!(always.newest_first(1));
-        assert!(!lifo.order(Order::Fifo).newest_first(u32::MAX));
+        assert!(always.serves_newest_first(1));
+        assert!(!lifo.order(Order::Fifo).serves_newest_first(u32::MAX));
     }
 }

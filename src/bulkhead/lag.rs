@@ -50,7 +50,7 @@ pub(super) fn should_reject(now: Instant, rejects: impl FnOnce(Reading) -> bool)
         let (reading, probe) = meter
             .lag
             .record_call(now, is_same_task, *meter.last_probe.lock());
-        meter.send(probe);
+        meter.send_probe(probe);
         let is_rejected = rejects(reading);
         if !is_rejected {
             meter.lag.admit();
@@ -65,7 +65,7 @@ pub(super) fn resume() {
         if !is_same_task {
             let now = time::now();
             let probe = meter.lag.record_task(now, false, *meter.last_probe.lock());
-            meter.send(probe);
+            meter.send_probe(probe);
         }
     });
 }
@@ -92,10 +92,10 @@ struct LagMeter {
 }
 
 impl LagMeter {
-    fn send(&self, stamp: Option<Duration>) {
+    fn send_probe(&self, stamp: Option<Duration>) {
         if let Some(stamp) = stamp {
             let last_probe = Arc::clone(&self.last_probe);
-            Probe { stamp, last_probe }.send();
+            Probe { stamp, last_probe }.send_probe();
         }
     }
 }
@@ -115,7 +115,7 @@ struct Probe {
 }
 
 impl Probe {
-    fn send(self) {
+    fn send_probe(self) {
         let Ok(runtime) = Handle::try_current() else {
             return;
         };

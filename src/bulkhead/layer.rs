@@ -360,7 +360,7 @@ impl LayerControl for BulkheadHandle {
         .value("limit", state.limit)
         .value("adaptive", state.config.adaptive)
         .value("waiting", state.waiting);
-        Some(layer_stats.has_calls(state.in_flight > 0))
+        Some(layer_stats.with_has_calls(state.in_flight > 0))
     }
 
     fn prefetch(&self) {

@@ -106,7 +106,7 @@ impl Semaphore {
             return AcquireResult::Permit;
         }
         let settings = WaitSettings {
-            max_wait: config.max_wait_for(waiters.backlog(level, now)),
+            max_wait: config.max_wait_for(waiters.backlog_age(level, now)),
             retry_hint: config.retry_hint,
         };
         AcquireResult::Queued(waiters.push(level, now), settings)
@@ -151,7 +151,7 @@ impl Semaphore {
     }
 
     /// Sets the limit that applies instead of `concurrency`, or removes it.
-    pub(super) fn adapt(&self, limit: impl FnOnce(&BulkheadConfig) -> Option<u32>) {
+    pub(super) fn set_adaptive_limit(&self, limit: impl FnOnce(&BulkheadConfig) -> Option<u32>) {
         self.change(|state| state.adaptive_limit = limit(&state.config));
     }
 
@@ -212,7 +212,7 @@ impl Semaphore {
             let State {
                 config, waiters, ..
             } = &mut *state;
-            let waker = waiters.grant(config.newest_first(waiters.waiting()));
+            let waker = waiters.grant(config.serves_newest_first(waiters.waiting()));
             self.open_gate_if_queue_is_empty(&state);
             if waker.is_some() {
                 return waker;

@@ -82,7 +82,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
             AcquireResult::Permit => {
                 let permit = Permit::new(call_guard.into_owned(self.shared.hold()), cell);
                 let admitted = Admitted::new(permit, deadline, may_upload);
-                Admission::now(&mut self.inner, request, deadline, admitted)
+                Admission::call_now(&mut self.inner, request, deadline, admitted)
             }
             AcquireResult::Queued(ticket, settings) => {
                 let entry =
@@ -94,7 +94,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
                     let permit = entry.wait(wait).await?;
                     Ok(Admitted::new(permit, deadline, may_upload))
                 };
-                Admission::later(self.inner.clone(), request, now, deadline, admitted)
+                Admission::after_permit(self.inner.clone(), request, now, deadline, admitted)
             }
             AcquireResult::Full { .. } if is_dry_run() => {
                 self.shared.dry_run.count_rejection(Kind::BulkheadFull, key);
@@ -190,7 +190,7 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         let cell = cell.unwrap_or_else(|| self.new_cell(&mut request, None));
         cell.release_key();
         let admitted = Admitted::new(Permit::for_dry_run(call_guard, cell), deadline, false);
-        Admission::now(&mut self.inner, request, deadline, admitted)
+        Admission::call_now(&mut self.inner, request, deadline, admitted)
     }
 }
 

@@ -71,7 +71,7 @@ impl Waiters {
     }
 
     /// Returns how long calls of this level or a higher one have been waiting without a break.
-    pub(super) fn backlog(&mut self, level: Priority, now: Instant) -> Duration {
+    pub(super) fn backlog_age(&mut self, level: Priority, now: Instant) -> Duration {
         let since = self.list(level).backlog_since;
         since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }
@@ -319,7 +319,7 @@ mod tests {
         let at = |millis| now + Duration::from_millis(millis);
         let mut waiters = Waiters::default();
         let backlogs = |waiters: &mut Waiters, millis| {
-            Priority::ALL.map(|level| waiters.backlog(level, at(millis)).as_millis())
+            Priority::ALL.map(|level| waiters.backlog_age(level, at(millis)).as_millis())
         };
         let low = waiters.push(Priority::Low, at(10));
         assert_eq!(backlogs(&mut waiters, 20), [10, 10, 0, 0]);

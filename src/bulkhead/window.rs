@@ -51,7 +51,7 @@ enum Position {
 
 impl Sample {
     /// Returns the sample of a call that belongs to no window.
-    pub(crate) fn outside(now: Duration) -> Self {
+    pub(crate) fn outside_any_window(now: Duration) -> Self {
         Self {
             window: 0,
             began: u64::try_from(now.as_nanos()).unwrap_or(u64::MAX),
@@ -157,7 +157,7 @@ impl Window {
                 _ if is_in_second_half => Position::SecondHalf,
                 _ => Position::FirstHalf,
             },
-            ..Sample::outside(now)
+            ..Sample::outside_any_window(now)
         })
     }
 

@@ -82,7 +82,7 @@ impl<S> Shared<S> {
     }
 
     /// Returns true if a request that is not safe is sent again after this failure.
-    pub(super) fn resends(&self, failure: Failure) -> bool {
+    pub(super) fn should_resend(&self, failure: Failure) -> bool {
         let is_rate_limit = failure.declined() == Some(Declined::RateLimit);
         match *self.settings().get().resend {
             Resend::Auto => is_rate_limit && self.handle.shared.has_quota.is_on(),
@@ -109,7 +109,7 @@ impl<S> Shared<S> {
 
 impl<S: Clone> Shared<S> {
     /// Returns a service for another attempt. It is not ready yet.
-    pub(super) fn spare(&self) -> S {
+    pub(super) fn spare_service(&self) -> S {
         self.spare.lock().clone()
     }
 }
@@ -372,7 +372,7 @@ impl LayerControl for RetryHandle {
         self.shared.counters.calls().prefetch();
     }
 
-    fn shareable(&self) -> Option<&Settings<RetryConfig>> {
+    fn shareable_settings(&self) -> Option<&Settings<RetryConfig>> {
         Some(&self.shared.settings)
     }
 }

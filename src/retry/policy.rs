@@ -187,14 +187,14 @@ impl RetryState {
                 _ => Stop::Deadline,
             });
         };
-        match self.overdue(at) {
+        match self.stop_reason_at(at) {
             Some(stop) => Err(stop),
             None => Ok(at),
         }
     }
 
     /// Returns why no attempt may be sent at this instant, or `None` if it may.
-    pub(super) fn overdue(&self, at: Instant) -> Option<Stop> {
+    pub(super) fn stop_reason_at(&self, at: Instant) -> Option<Stop> {
         if self.deadline.has_passed(at) {
             Some(Stop::Deadline)
         } else if self.gives_up_at.is_some_and(|end| end <= at) {

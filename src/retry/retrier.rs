@@ -209,7 +209,7 @@ where
             return ReplaySafety::StatusNotListed;
         }
         let is_listed = method.and_then(|method| layer.lists.has_method(method));
-        if is_listed.unwrap_or_else(|| self.replay.is_safe(copy)) || layer.resends(failure) {
+        if is_listed.unwrap_or_else(|| self.replay.is_safe(copy)) || layer.should_resend(failure) {
             ReplaySafety::Safe
         } else {
             ReplaySafety::Unsafe
@@ -274,7 +274,7 @@ where
                 if let Some(stop) = self.guard.batch_mode().stop_after_pause() {
                     return Poll::Ready(Err(self.give_up(stop, wait.last.take())));
                 }
-                *wait.phase = Phase::Readying(Some(self.guard.shared().spare()));
+                *wait.phase = Phase::Readying(Some(self.guard.shared().spare_service()));
             }
         }
         // Taken out, so that both are dropped if the call ends here.
@@ -286,7 +286,7 @@ where
             return Poll::Ready(Err(self.give_up(Stop::NotReplayable, wait.last.take())));
         };
         let stop = match service.poll_ready(cx) {
-            Poll::Ready(Ok(())) => match self.state.overdue(time::now()) {
+            Poll::Ready(Ok(())) => match self.state.stop_reason_at(time::now()) {
                 // The previous attempt may have continued to read the body after it was dropped.
                 None if !self.replay.is_intact(&request) => Stop::NotReplayable,
                 None => {
@@ -326,7 +326,7 @@ where
                 .arm("retry", self.state.ready_by(ready_max, time::now()));
         }
         ready!(timer.poll_fired(cx));
-        let overdue = self.state.overdue(time::now());
+        let overdue = self.state.stop_reason_at(time::now());
         Poll::Ready(overdue.unwrap_or(Stop::NotReady))
     }
 

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 
 use pin_project::{pin_project, pinned_drop};
 
-use crate::context::expire;
+use crate::context::enter_timed_out;
 use crate::error::{Rejection, StackError};
 use crate::sync::ShardedRef;
 use crate::telemetry::CallGuard;
@@ -144,7 +144,9 @@ impl<F> State<F> {
     fn end_with(mut self: Pin<&mut Self>, rejection: Rejection) -> Rejection {
         // Marks the drop below as caused by a timeout, so that an inner load balancer counts it as
         // a failure of the endpoint.
-        let _expired = rejection.limit_and_elapsed().map(|(_, it)| expire(it));
+        let _expired = rejection
+            .limit_and_elapsed()
+            .map(|(_, it)| enter_timed_out(it));
         self.set(Self::Rejected(None));
         rejection
     }

@@ -75,7 +75,7 @@ impl Progress {
 
     /// Records that the transport took a chunk of the body.
     pub(crate) fn record_chunk(&self) {
-        self.set(BodyRead::Chunk);
+        self.set_body_read(BodyRead::Chunk);
     }
 
     /// Records that the transport waits for data that the sender has not provided yet.
@@ -89,10 +89,10 @@ impl Progress {
 
     /// Records that the transport needs no more of the body.
     pub(crate) fn end(&self) {
-        self.set(BodyRead::Finished);
+        self.set_body_read(BodyRead::Finished);
     }
 
-    fn set(&self, read: fn(Instant) -> BodyRead) {
+    fn set_body_read(&self, read: fn(Instant) -> BodyRead) {
         let now = time::now();
         self.upload.lock().read = read(now);
     }

@@ -121,7 +121,7 @@ impl Model {
         self.expire();
         self.close_after_expiry();
         let now = self.now;
-        let outage = self.outage().map(|age| self.history.min_idle_time(age));
+        let outage = self.outage_age().map(|age| self.history.min_idle_time(age));
         if let (Mode::HalfOpen(half_open), Some(_)) = (&self.mode, outage) {
             let third = half_open.running.get(2);
             let suggests_recovery = third.map_or(Some(false), |it| {
@@ -195,7 +195,10 @@ impl Model {
             return self.record_probe(call, failed.is_none() && !slow, retry_after, trips);
         }
         if call.epoch != self.epoch {
-            if failed.is_none() && self.outage().is_some() && call.started >= self.history.began() {
+            if failed.is_none()
+                && self.outage_age().is_some()
+                && call.started >= self.history.began()
+            {
                 return self.recover(call);
             }
             self.stale += 1;
@@ -345,7 +348,7 @@ impl Model {
     }
 
     /// Returns the age of the outage, if the rules for closing early apply.
-    fn outage(&self) -> Option<Time> {
+    fn outage_age(&self) -> Option<Time> {
         let since = self.probing?.outage_since?;
         self.closes_early().then_some(self.now - since)
     }
@@ -396,7 +399,7 @@ impl Model {
         time = time.min(self.config.backoff_max());
         match retry_after {
             Some(retry_after) if *self.config.pushback == OnPushback::Extend => {
-                if let Some(lasted) = self.outage().filter(|_| self.config.open_max.is_none()) {
+                if let Some(lasted) = self.outage_age().filter(|_| self.config.open_max.is_none()) {
                     let hundredth = Duration::from_nanos((lasted / 100).try_into().unwrap());
                     return time.max(retry_after.min(hundredth.max(Duration::from_secs(1))));
                 }

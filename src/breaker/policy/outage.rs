@@ -270,7 +270,7 @@ impl OutageDetector {
 impl Policy {
     /// Returns the time since the circuit opened for an outage. Returns `None` if the rules for
     /// closing early do not apply.
-    pub(super) fn outage(&self, now: Instant) -> Option<Duration> {
+    pub(super) fn outage_age(&self, now: Instant) -> Option<Duration> {
         let since = self.probing?.outage_since?;
         let lasted = now.saturating_duration_since(since);
         self.config.closes_early().then_some(lasted)
@@ -283,7 +283,7 @@ impl Policy {
         took: Duration,
         now: Instant,
     ) -> Option<Transition> {
-        self.outage(now)
+        self.outage_age(now)
             .filter(|_| self.detector.began_in_streak(took, now))?;
         self.detector.record_successes(1, took);
         Some(self.close(now))
@@ -319,7 +319,8 @@ impl Policy {
             return false;
         };
         let age = half_open.age_of(SLOW_PROBES_TO_CLOSE - 1, now);
-        self.outage(now).is_some() && age.is_some_and(|age| self.detector.suggests_recovery(age))
+        self.outage_age(now).is_some()
+            && age.is_some_and(|age| self.detector.suggests_recovery(age))
     }
 }
 

@@ -59,7 +59,7 @@ impl Policy {
         now: Instant,
         random: u64,
     ) -> Duration {
-        let outage = self.outage(now);
+        let outage = self.outage_age(now);
         open_duration(
             &self.config,
             self.failed_half_opens,
