@@ -260,7 +260,7 @@ fn search_shortcuts_hide_no_state() {
         assert!(search.run(|_| true).is_none());
         println!("{larger:?}\n{:?}", search.stats);
         assert!(search.stats.worlds > classes);
-        assert_eq!(search.classes(), classes);
+        assert_eq!(search.merged_state_count(), classes);
     }
     let no_quarantine = Bounds {
         quarantine: false,

@@ -222,7 +222,7 @@ impl<L: LeaseStore, S: Seal> Driver<L, S> {
         // Work under the term is dropped now. Until that work or the lease has ended, no other node
         // may start.
         let ends = held.grant().ends;
-        race(held.term.joined(), held.wait_until(ends)).await;
+        race(held.term.wait_for_work_to_end(), held.wait_until(ends)).await;
         if let (TermEnd::Resigned, Some(until)) = (end, min_hold.until()) {
             // Renew the lease only to keep other nodes out. The term stays over.
             let renewing = race(held.watch_deadlines(), held.renew_when_due(&mut self.store));
@@ -282,11 +282,11 @@ async fn begin<S: Seal>(
             if let Unsealed::Stale { high } = error {
                 guard.superseded_by(high);
             }
-            held.unsealed(&Causes(&error));
+            held.report_seal_failure(&Causes(&error));
             return TermEnd::Unsealed;
         }
         Either::Right(Either::Left(())) => {
-            held.unsealed(&"the seal took longer than the first lease");
+            held.report_seal_failure(&"the seal took longer than the first lease");
             return TermEnd::Unsealed;
         }
         Either::Left(()) => return TermEnd::Resigned,

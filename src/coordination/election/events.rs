@@ -143,7 +143,7 @@ impl ElectionEvents {
         }
     }
 
-    pub(super) fn unsealed(&self, token: FencingToken, reason: &dyn fmt::Display) {
+    pub(super) fn report_seal_failure(&self, token: FencingToken, reason: &dyn fmt::Display) {
         self.unsealed.increment(1);
         warning(
             &self.labels,

@@ -164,7 +164,7 @@ impl Future for Lost {
         _ = this.given_up.as_pin_mut().map(|given_up| given_up.poll(cx));
         // The timer uses another clock, and a renewal may have moved the deadline. So the timer
         // only triggers the next check.
-        while let Some(left) = term.left() {
+        while let Some(left) = term.time_left() {
             if !this.timer.is_armed() {
                 let at = time::after(time::now(), left);
                 this.timer.as_mut().arm("leader", at);

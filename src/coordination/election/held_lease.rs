@@ -91,8 +91,8 @@ impl HeldLease {
         wait_until(&*self.clock, moment).await;
     }
 
-    pub(super) fn unsealed(&self, reason: &dyn fmt::Display) {
-        self.events.unsealed(self.term.token(), reason);
+    pub(super) fn report_seal_failure(&self, reason: &dyn fmt::Display) {
+        self.events.report_seal_failure(self.term.token(), reason);
     }
 
     /// Reports that the term has begun.

@@ -28,7 +28,7 @@ impl SoftDeadline {
 
     /// Returns the time until the deadline, or `None` if the term is over. `now` reads the clock.
     #[inline]
-    pub(super) fn left(&self, now: impl Fn() -> Moment) -> Option<Duration> {
+    pub(super) fn time_left(&self, now: impl Fn() -> Moment) -> Option<Duration> {
         let mut deadline = self.0.load(Ordering::Relaxed);
         while deadline != OVER {
             // Read the clock after the load. An earlier reading could be much older than the
@@ -79,41 +79,41 @@ mod tests {
         Moment::from_origin(Duration::from_nanos(nanos))
     }
 
-    fn left(deadline: &SoftDeadline, now: u64) -> Option<u128> {
-        deadline.left(|| at(now)).map(|left| left.as_nanos())
+    fn nanos_left(deadline: &SoftDeadline, now: u64) -> Option<u128> {
+        deadline.time_left(|| at(now)).map(|left| left.as_nanos())
     }
 
     #[test]
     fn passed_deadline_ends_term_permanently() {
         let deadline = SoftDeadline::new(at(10));
         assert_eq!(
-            (left(&deadline, 0), left(&deadline, 9)),
+            (nanos_left(&deadline, 0), nanos_left(&deadline, 9)),
             (Some(10), Some(1))
         );
-        assert_eq!(left(&deadline, 10), None);
+        assert_eq!(nanos_left(&deadline, 10), None);
         // A clock that goes backwards does not revive the term.
-        assert_eq!(left(&deadline, 0), None);
+        assert_eq!(nanos_left(&deadline, 0), None);
         assert!(!deadline.renew(at(99)));
-        assert_eq!(left(&deadline, 0), None);
+        assert_eq!(nanos_left(&deadline, 0), None);
     }
 
     #[test]
     fn deadline_only_increases_until_given_up() {
         let deadline = SoftDeadline::new(at(10));
         assert!(deadline.renew(at(20)) && deadline.renew(at(15)));
-        assert_eq!(left(&deadline, 19), Some(1));
+        assert_eq!(nanos_left(&deadline, 19), Some(1));
         assert_eq!(deadline.give_up(), Some(at(20)));
         assert!(deadline.give_up().is_none() && !deadline.renew(at(99)));
-        assert_eq!(left(&deadline, 0), None);
+        assert_eq!(nanos_left(&deadline, 0), None);
     }
 
     #[test]
     fn extreme_moments_do_not_overflow() {
-        assert_eq!(left(&SoftDeadline::new(at(0)), 0), None);
-        assert_eq!(left(&SoftDeadline::new(at(1)), 0), Some(1));
+        assert_eq!(nanos_left(&SoftDeadline::new(at(0)), 0), None);
+        assert_eq!(nanos_left(&SoftDeadline::new(at(1)), 0), Some(1));
         let last = SoftDeadline::new(Moment::from_origin(Duration::MAX));
-        assert_eq!(left(&last, u64::MAX - 1), Some(1));
-        assert_eq!(last.left(|| Moment::from_origin(Duration::MAX)), None);
+        assert_eq!(nanos_left(&last, u64::MAX - 1), Some(1));
+        assert_eq!(last.time_left(|| Moment::from_origin(Duration::MAX)), None);
     }
 
     #[test]
@@ -123,7 +123,7 @@ mod tests {
             assert!(deadline.renew(at(20)));
             at(12)
         };
-        assert_eq!(deadline.left(late), Some(Duration::from_nanos(8)));
+        assert_eq!(deadline.time_left(late), Some(Duration::from_nanos(8)));
     }
 }
 
@@ -145,8 +145,8 @@ mod loom_tests {
             let (renewing, reading) = (Arc::clone(&deadline), Arc::clone(&deadline));
             let renewing = thread::spawn(move || renewing.renew(at(20)));
             let reading = thread::spawn(move || {
-                let first = reading.left(|| at(5));
-                let second = reading.left(|| at(5));
+                let first = reading.time_left(|| at(5));
+                let second = reading.time_left(|| at(5));
                 assert!(
                     first.is_some() || second.is_none(),
                     "the term became valid again"
@@ -154,10 +154,10 @@ mod loom_tests {
                 assert!(second <= first || first.map(|left| left.as_nanos()) == Some(5));
             });
             assert!(deadline.give_up().is_some());
-            assert_eq!(deadline.left(|| at(5)), None);
+            assert_eq!(deadline.time_left(|| at(5)), None);
             renewing.join().unwrap();
             reading.join().unwrap();
-            assert_eq!(deadline.left(|| at(5)), None);
+            assert_eq!(deadline.time_left(|| at(5)), None);
         });
     }
 
@@ -167,8 +167,8 @@ mod loom_tests {
             let deadline = Arc::new(SoftDeadline::new(at(10)));
             let (renewing, reading) = (Arc::clone(&deadline), Arc::clone(&deadline));
             let renewing = thread::spawn(move || renewing.renew(at(20)));
-            let reading = thread::spawn(move || reading.left(|| at(12)).is_some());
-            let here = deadline.left(|| at(12)).is_some();
+            let reading = thread::spawn(move || reading.time_left(|| at(12)).is_some());
+            let here = deadline.time_left(|| at(12)).is_some();
             let (was_renewed, there) = (renewing.join().unwrap(), reading.join().unwrap());
             assert_eq!((here, there), (was_renewed, was_renewed));
         });

@@ -62,12 +62,12 @@ impl Term {
     /// Returns true if the term is valid now. Takes no lock and does not allocate.
     #[inline]
     pub fn is_valid(&self) -> bool {
-        self.left().is_some()
+        self.time_left().is_some()
     }
 
     /// Returns how long the term stays valid without a renewal, or zero if it is over.
     pub fn remaining(&self) -> Duration {
-        self.left().unwrap_or(Duration::ZERO)
+        self.time_left().unwrap_or(Duration::ZERO)
     }
 
     /// Returns a future that completes when the term ends: at the soft deadline, or when the term
@@ -108,8 +108,8 @@ impl Term {
         Arc::clone(&self.shared.given_up).notified_owned()
     }
 
-    pub(super) fn left(&self) -> Option<Duration> {
-        self.shared.deadline.left(|| self.shared.clock.now())
+    pub(super) fn time_left(&self) -> Option<Duration> {
+        self.shared.deadline.time_left(|| self.shared.clock.now())
     }
 
     /// Waits until the clock of the term reaches `moment`.
@@ -146,8 +146,8 @@ impl Term {
     }
 
     /// Waits until no work runs under the term.
-    pub(in crate::coordination) async fn joined(&self) {
-        self.shared.work.joined().await;
+    pub(in crate::coordination) async fn wait_for_work_to_end(&self) {
+        self.shared.work.wait_for_work_to_end().await;
     }
 }
 

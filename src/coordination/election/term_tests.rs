@@ -156,12 +156,12 @@ async fn slow_clock_neither_ends_term_early_nor_busy_loops() {
 async fn completed_work_returns_output_and_is_unregistered() {
     let term = term(1000 * MS);
     assert_eq!(term.run(async { 7 }).await, Ok(7));
-    assert!(term.joined().now_or_never().is_some());
+    assert!(term.wait_for_work_to_end().now_or_never().is_some());
     let kept = term.run(pending::<()>());
-    assert!(term.joined().now_or_never().is_none());
+    assert!(term.wait_for_work_to_end().now_or_never().is_none());
     let (work, ()) = tokio::join!(term.run(sleep(10 * MS)), async {
         drop(kept);
-        term.joined().await;
+        term.wait_for_work_to_end().await;
     });
     assert!(work.is_ok());
 }
@@ -172,7 +172,7 @@ async fn panic_in_work_does_not_end_term() {
     let work = term.run(async { panic!("on purpose") });
     assert!(tokio::spawn(work).await.unwrap_err().is_panic());
     assert!(term.is_valid());
-    assert!(term.joined().now_or_never().is_some());
+    assert!(term.wait_for_work_to_end().now_or_never().is_some());
 }
 
 /// A clock that renews the term during one of its readings, like a concurrent thread.
@@ -232,10 +232,10 @@ async fn ended_work_is_dropped_even_if_its_future_is_kept() {
     }));
     assert!(work.as_mut().now_or_never().is_none());
     assert!(term.give_up());
-    assert!(term.joined().now_or_never().is_none());
+    assert!(term.wait_for_work_to_end().now_or_never().is_none());
     assert!(work.as_mut().now_or_never().unwrap().is_err());
     assert!(dropped.get());
-    assert!(term.joined().now_or_never().is_some());
+    assert!(term.wait_for_work_to_end().now_or_never().is_some());
     drop(work);
-    assert!(term.joined().now_or_never().is_some());
+    assert!(term.wait_for_work_to_end().now_or_never().is_some());
 }

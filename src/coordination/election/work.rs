@@ -1,7 +1,8 @@
 //! Counts the futures that run under a term. A *join* waits until all of them have ended.
 //!
 //! W1. Work that begins after a join has returned sees that the term is over. The term is ended
-//!     before `joined` takes the lock, and new work checks the term after `begin` has taken it.
+//!     before `wait_for_work_to_end` takes the lock, and new work checks the term after `begin` has
+//!     taken it.
 //! W2. A join returns when no work is registered.
 
 use std::future::poll_fn;
@@ -43,7 +44,7 @@ impl Work {
     }
 
     /// Waits until no work is registered.
-    pub(super) async fn joined(&self) {
+    pub(super) async fn wait_for_work_to_end(&self) {
         loop {
             // Created before the check, so that no end after the check is missed.
             let mut idle = pin!(self.idle.notified());

@@ -38,7 +38,7 @@ impl Model {
     }
 
     fn is_valid(&self) -> bool {
-        self.deadline.left(|| Moment::ORIGIN).is_some()
+        self.deadline.time_left(|| Moment::ORIGIN).is_some()
     }
 
     /// Simulates one poll of a `Guarded` future.
@@ -63,7 +63,7 @@ fn loom_w1_w2_no_work_runs_after_join_and_last_end_wakes_it() {
         let flag = Arc::new(Flag::default());
         let waker = Waker::from(Arc::clone(&flag));
         assert!(model.deadline.give_up().is_some());
-        let mut joining = pin!(model.work.joined());
+        let mut joining = pin!(model.work.wait_for_work_to_end());
         let joined = joining.as_mut().poll(&mut Context::from_waker(&waker));
         if joined.is_ready() {
             assert!(!model.is_working.load(Ordering::SeqCst));
@@ -90,7 +90,7 @@ fn loom_w2_work_ending_during_join_wakes_it() {
         };
         let flag = Arc::new(Flag::default());
         let waker = Waker::from(Arc::clone(&flag));
-        let mut joining = pin!(model.work.joined());
+        let mut joining = pin!(model.work.wait_for_work_to_end());
         let joined = joining.as_mut().poll(&mut Context::from_waker(&waker));
         worker.join().unwrap();
         if joined.is_pending() {
@@ -107,7 +107,7 @@ fn loom_w1_work_started_after_join_sees_ended_term() {
             let model = Arc::clone(&model);
             thread::spawn(move || {
                 model.deadline.give_up();
-                let joined = model.work.joined().now_or_never().is_some();
+                let joined = model.work.wait_for_work_to_end().now_or_never().is_some();
                 assert!(!joined || !model.is_working.load(Ordering::SeqCst));
                 joined
             })

@@ -58,17 +58,17 @@ impl FencingGate {
     /// Creates a gate that keeps the floor in memory. Use it if the resource ends with the process.
     /// If the resource stores the highest token itself, pass that token as `high`.
     pub fn in_memory(high: Option<FencingToken>) -> Self {
-        Self::with(GateState::new(high, false), None)
+        Self::from_state(GateState::new(high, false), None)
     }
 
     /// Creates a gate that keeps the floor in `store`. After a restart, the floor is at least as
     /// high as any token that was admitted before.
     pub fn durable(store: impl TokenStore) -> Self {
         let high = store.load().map(|record| record.token);
-        Self::with(GateState::new(high, true), Some(Arc::new(store)))
+        Self::from_state(GateState::new(high, true), Some(Arc::new(store)))
     }
 
-    fn with(state: GateState, store: Option<Arc<dyn TokenStore>>) -> Self {
+    fn from_state(state: GateState, store: Option<Arc<dyn TokenStore>>) -> Self {
         Self {
             shared: Arc::new(Shared::new(state, store)),
         }

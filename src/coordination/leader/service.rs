@@ -148,7 +148,7 @@ mod tests {
         fn assert_work(&self) {
             let term = self.0.term().unwrap();
             assert_eq!(
-                term.joined().now_or_never(),
+                term.wait_for_work_to_end().now_or_never(),
                 None,
                 "the call is not registered as work of the term"
             );
@@ -179,6 +179,6 @@ mod tests {
         let layer = LeaderLayer::new("orders", seat.clone(), LeaderConfig::default()).unwrap();
         let response = layer.layer(AssertsWork(seat)).call(EmptyRequest);
         response.now_or_never().unwrap().unwrap();
-        assert_eq!(term.joined().now_or_never(), Some(()));
+        assert_eq!(term.wait_for_work_to_end().now_or_never(), Some(()));
     }
 }

@@ -186,7 +186,7 @@ impl From<StoreError> for LockError {
 }
 
 /// Runs `work` on a thread for blocking work. Without a tokio runtime, runs it on this thread.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     match Handle::try_current() {
         Ok(runtime) => runtime.spawn_blocking(work).await.ok(),
         Err(_) => Some(work()),
@@ -208,7 +208,7 @@ impl LeaseStore for FolderLease {
         self.held = None;
         let requested_at = self.clock.now();
         let (location, floor) = (Arc::clone(&self.location), floor.max(self.last));
-        let taken = blocking(move || location.lock_and_record(floor)).await;
+        let taken = run_blocking(move || location.lock_and_record(floor)).await;
         let retry = divide(self.timing.ttl(), 50);
         match taken {
             Some(Ok(held)) => {
@@ -242,7 +242,7 @@ impl LeaseStore for FolderLease {
         let held = self.held.as_ref().ok_or(RenewError::Lost)?;
         let (token, folder) = (held.token, Arc::clone(&held.folder));
         let location = Arc::clone(&self.location);
-        match blocking(move || access::is_same_file(&location.path, &folder)).await {
+        match run_blocking(move || access::is_same_file(&location.path, &folder)).await {
             Some(Ok(true)) => Ok(Grant::new(token, requested_at, &self.timing)),
             Some(Ok(false)) => Err(RenewError::Lost),
             Some(Err(error)) => Err(RenewError::Unknown {

@@ -183,7 +183,7 @@ impl Proposer {
             // The reply belongs to an earlier attempt.
             return Step::NONE;
         };
-        if let Some(why) = self.expired(&attempt, now) {
+        if let Some(why) = self.expiry_reason(&attempt, now) {
             return self.abandon(why, attempt.jitter);
         }
         match (reply, attempt.phase) {
@@ -206,7 +206,7 @@ impl Proposer {
         let Some(attempt) = self.attempt else {
             return Step::NONE;
         };
-        if let Some(why) = self.expired(&attempt, now) {
+        if let Some(why) = self.expiry_reason(&attempt, now) {
             return self.abandon(why, jitter);
         }
         if now < self.resend_at {
@@ -303,7 +303,8 @@ impl Proposer {
             // Too late to use the lease. I3: nor may it count as a renewal.
             return self.abandon(Abandoned::TimedOut, attempt.jitter);
         }
-        // I3: the lease to renew is still held. Otherwise `expired` would have ended the attempt.
+        // I3: the lease to renew is still held. Otherwise `expiry_reason` would have ended the
+        // attempt.
         debug_assert_eq!(attempt.base, self.held.map(|held| held.ballot), "I3");
         self.attempt = None;
         self.failures = 0;
@@ -375,7 +376,7 @@ impl Proposer {
     }
 
     /// I1, I3: returns the reason if the attempt can no longer succeed at `now`.
-    fn expired(&self, attempt: &Attempt, now: Moment) -> Option<Abandoned> {
+    fn expiry_reason(&self, attempt: &Attempt, now: Moment) -> Option<Abandoned> {
         let is_usable = self
             .held
             .is_some_and(|held| now < held.usable_until(&self.timing));

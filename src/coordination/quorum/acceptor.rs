@@ -57,7 +57,7 @@ impl AcceptorService {
     ) -> Self {
         let durable = store.load();
         let acceptor = Acceptor::new(id, &timing, durable, clock.now());
-        Self::with(resource.into(), acceptor, Arc::new(store), Arc::new(clock))
+        Self::from_parts(resource.into(), acceptor, Arc::new(store), Arc::new(clock))
     }
 
     /// Creates an acceptor without quarantine. Use this only if every node that requests the lease
@@ -71,10 +71,10 @@ impl AcceptorService {
         clock: impl Clock,
     ) -> Self {
         let acceptor = Acceptor::embedded(id, &timing, store.load());
-        Self::with(resource.into(), acceptor, Arc::new(store), Arc::new(clock))
+        Self::from_parts(resource.into(), acceptor, Arc::new(store), Arc::new(clock))
     }
 
-    fn with(
+    fn from_parts(
         resource: Name,
         acceptor: Acceptor,
         store: Arc<dyn TokenStore>,

@@ -231,7 +231,7 @@ where
     }
 
     async fn released(&mut self) {
-        self.background.released().await;
+        self.background.wait_for_release().await;
     }
 
     fn found_leader(&self) -> bool {

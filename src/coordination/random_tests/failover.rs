@@ -12,7 +12,7 @@ const DELAY: Duration = Duration::from_millis(5);
 
 /// Returns the times from the end of the first leader to the next election, one for each seed, in
 /// ascending order.
-fn waits(
+fn failover_times(
     settings: Settings,
     delay_min: Duration,
     seeds: u64,
@@ -71,7 +71,7 @@ fn failover_after_a_crash_takes_at_most_one_and_a_half_ttl() {
         planned_end: PlannedEnd::Crashing,
         ..NO_FAULTS
     };
-    let waits = waits(settings, DELAY / 10, 3_000, |_| true);
+    let waits = failover_times(settings, DELAY / 10, 3_000, |_| true);
     let [p50, _, max] = print_percentiles("crash, in ttl", &waits, TTL);
     assert!(p50 <= 1.0 && max <= 1.5);
 }
@@ -84,7 +84,7 @@ fn default_drift_adds_a_fifth_of_the_ttl_to_failover() {
         drift: percent(10),
         ..NO_FAULTS
     };
-    let waits = waits(settings, DELAY / 10, 1_000, |_| true);
+    let waits = failover_times(settings, DELAY / 10, 1_000, |_| true);
     let [p50, _, max] = print_percentiles("crash with a drift of 10 %, in ttl", &waits, TTL);
     assert!(p50 <= 1.2 && max <= 1.8);
 }
@@ -101,7 +101,7 @@ fn node_notified_of_a_release_leads_after_one_round_trip() {
                 proposers,
                 ..NO_FAULTS
             };
-            let waits = waits(settings, delay_min, rounds(1_000), |stats| {
+            let waits = failover_times(settings, delay_min, rounds(1_000), |stats| {
                 stats.had_waiting_node
             });
             let what = format!(

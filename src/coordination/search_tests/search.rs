@@ -78,7 +78,7 @@ impl Search {
     /// Returns the number of states after merging. States are merged if they differ only in the
     /// order of their acceptors, or have the same future behaviour. States in the middle of a burst
     /// are not counted.
-    pub(super) fn classes(&mut self) -> usize {
+    pub(super) fn merged_state_count(&mut self) -> usize {
         self.transitions.bounds.symmetric = true;
         let [acceptors, proposers] = self.transitions.merged();
         let mut classes = VisitedSet::new();

@@ -188,21 +188,27 @@ impl World {
         let view = *transitions.view(proposer);
         if view.highest_seen.0 < transitions.bounds.ballots[node] {
             let stepped = transitions.step_proposer(proposer, ProposerInput::Start);
-            next.push(self.after(node, stepped, Action::Start(name), transitions));
+            next.push(self.after_proposer_step(node, stepped, Action::Start(name), transitions));
             if transitions.bounds.skips_prepare {
                 let stepped = transitions.step_proposer(proposer, ProposerInput::Seize);
-                next.push(self.after(node, stepped, Action::Seize(name), transitions));
+                next.push(self.after_proposer_step(
+                    node,
+                    stepped,
+                    Action::Seize(name),
+                    transitions,
+                ));
             }
         }
         // Skip a wake-up that sends no new message, because it makes no new state possible.
         let stepped = transitions.step_proposer(proposer, ProposerInput::Wake);
         if self.is_unsent(stepped.sends) {
-            next.push(self.after(node, stepped, Action::Wake(name), transitions));
+            next.push(self.after_proposer_step(node, stepped, Action::Wake(name), transitions));
         }
         let stepped = transitions.step_proposer(proposer, ProposerInput::Resign);
         let limit = transitions.bounds.resigns;
         if stepped.sends.is_some() && (self.resigns < limit || limit == UNLIMITED) {
-            let mut branch = self.after(node, stepped, Action::Resign(name), transitions);
+            let mut branch =
+                self.after_proposer_step(node, stepped, Action::Resign(name), transitions);
             branch.world.resigns = count_use(self.resigns, limit);
             next.push(branch);
         }
@@ -265,7 +271,7 @@ impl World {
                         node: u8::try_from(node).unwrap(),
                         replies: burst.replies,
                     };
-                    next.push(self.after(node, stepped, action, transitions));
+                    next.push(self.after_proposer_step(node, stepped, action, transitions));
                 }
             }
         }
@@ -358,7 +364,7 @@ impl World {
     }
 
     /// Returns the world after a proposer has handled an event.
-    fn after(
+    fn after_proposer_step(
         &self,
         node: usize,
         stepped: ProposerStep,

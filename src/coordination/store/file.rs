@@ -101,10 +101,14 @@ impl FileTokenStore {
             _ => Ok(()),
         };
         let path = access::resolve_links(path)?;
-        unless_missing(OpenOptions::new().write(true).open(beside(&path, ".lock")))?;
+        unless_missing(
+            OpenOptions::new()
+                .write(true)
+                .open(with_suffix(&path, ".lock")),
+        )?;
         // The store only reads this file, and then replaces it with a new one.
         unless_missing(File::open(&path))?;
-        let probe = beside(&path, &format!(".check-{:x}", Incarnation::random().0));
+        let probe = with_suffix(&path, &format!(".check-{:x}", Incarnation::random().0));
         File::create_new(&probe)?;
         fs::remove_file(probe)
     }
@@ -198,7 +202,7 @@ fn lock_file(path: &Path) -> Result<File, StoreError> {
         .create(true)
         .truncate(false)
         .write(true)
-        .open(beside(path, ".lock"))?;
+        .open(with_suffix(path, ".lock"))?;
     access::lock_exclusively(&file)?;
     Ok(file)
 }
@@ -209,8 +213,8 @@ fn replace(
     name: &str,
     last: Option<TokenRecord>,
 ) -> Result<(File, usize), StoreError> {
-    let image = journal::image(name, last)?;
-    let new = beside(path, ".new");
+    let image = journal::new_file_bytes(name, last)?;
+    let new = with_suffix(path, ".new");
     // After a crash, this file can be left over, and belong to another user.
     _ = fs::remove_file(&new);
     let mut file = File::create(&new)?;
@@ -229,7 +233,7 @@ fn parent_folder(path: &Path) -> io::Result<File> {
     File::open(folder.unwrap_or(Path::new(".")))
 }
 
-fn beside(path: &Path, suffix: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()

@@ -61,7 +61,7 @@ const DAMAGE: [fn(&mut [u8]); 4] = [
 #[test]
 fn power_cut_that_damages_sectors_loses_no_record() {
     for records in [0, 1, 7, 8, 30, 62] {
-        let mut image = journal::image("ledger", None).unwrap();
+        let mut image = journal::new_file_bytes("ledger", None).unwrap();
         for number in 1..=records {
             let slot = journal::slot(number, term(u64::try_from(number).unwrap()));
             for offset in journal::offsets(number).unwrap() {

@@ -174,8 +174,8 @@ fn foreign_and_damaged_files_are_rejected_and_unchanged() {
 #[test]
 fn leftover_files_and_torn_records_are_ignored() {
     let folder = Folder::new();
-    fs::write(beside(&folder.store(), ".new"), b"half a fil").unwrap();
-    fs::write(beside(&folder.store(), ".lock"), b"").unwrap();
+    fs::write(with_suffix(&folder.store(), ".new"), b"half a fil").unwrap();
+    fs::write(with_suffix(&folder.store(), ".lock"), b"").unwrap();
     create(&folder).unwrap().record(term(3)).unwrap();
     // A torn record in the next slot, as after a crash.
     let mut bytes = fs::read(folder.store()).unwrap();

@@ -15,14 +15,14 @@ use crate::coordination::{FencingToken, Incarnation, NodeId, Owner};
 use super::{StoreError, TokenRecord};
 
 /// The length of the file in bytes.
-pub(super) const LENGTH: usize = 2 * HALF;
+pub(super) const LENGTH: usize = 2 * HALF_LENGTH;
 
 /// The longest name in bytes.
 pub(super) const MAX_NAME: usize = 32;
 
-const HALF: usize = 4096;
+const HALF_LENGTH: usize = 4096;
 const SLOT: usize = 64;
-const SLOTS: usize = HALF / SLOT;
+const SLOTS: usize = HALF_LENGTH / SLOT;
 const MAGIC: &[u8; 8] = b"mstoken1";
 
 /// 64 bytes: a checksum, followed by the content. The checksum also covers the number of the slot.
@@ -40,7 +40,7 @@ pub(super) struct Journal {
 }
 
 /// Returns the bytes of a new file that contains only `last`.
-pub(super) fn image(name: &str, last: Option<TokenRecord>) -> Result<Vec<u8>, StoreError> {
+pub(super) fn new_file_bytes(name: &str, last: Option<TokenRecord>) -> Result<Vec<u8>, StoreError> {
     let mut header = [0; SLOT];
     write_bytes(&mut header, 4, MAGIC);
     let length = u8::try_from(name.len()).unwrap_or(u8::MAX);
@@ -52,7 +52,7 @@ pub(super) fn image(name: &str, last: Option<TokenRecord>) -> Result<Vec<u8>, St
     let mut half = Vec::with_capacity(LENGTH);
     half.extend(with_checksum(0, header));
     half.extend(last.into_iter().flat_map(|record| slot(1, record)));
-    half.resize(HALF, 0);
+    half.resize(HALF_LENGTH, 0);
     half.extend_from_within(..);
     Ok(half)
 }
@@ -63,7 +63,7 @@ pub(super) fn offsets(index: usize) -> Option<[usize; 2]> {
         return None;
     }
     let first = index.checked_mul(SLOT)?;
-    Some([first, first.checked_add(HALF)?])
+    Some([first, first.checked_add(HALF_LENGTH)?])
 }
 
 /// Returns the bytes of slot `index`.
@@ -80,7 +80,8 @@ pub(super) fn slot(index: usize, record: TokenRecord) -> Slot {
 
 /// Reads a file, which must be the store called `name`.
 pub(super) fn read(name: &str, bytes: &[u8]) -> Result<Journal, StoreError> {
-    let (Some(first), Some(second)) = (bytes.get(..HALF), bytes.get(HALF..LENGTH)) else {
+    let (Some(first), Some(second)) = (bytes.get(..HALF_LENGTH), bytes.get(HALF_LENGTH..LENGTH))
+    else {
         return Err(damaged(bytes, "the file is too short"));
     };
     if bytes.len() != LENGTH {
@@ -140,7 +141,8 @@ fn read_slot<'a>(index: usize, a: &'a [u8], b: &'a [u8]) -> Result<SlotState<'a>
 /// `Foreign`.
 fn damaged(bytes: &[u8], damage: &'static str) -> StoreError {
     let has_magic_at = |at: usize| bytes.get(at..).is_some_and(|rest| rest.starts_with(MAGIC));
-    let is_ours = has_magic_at(4) || has_magic_at(HALF.saturating_add(4)) || bytes.is_empty();
+    let is_ours =
+        has_magic_at(4) || has_magic_at(HALF_LENGTH.saturating_add(4)) || bytes.is_empty();
     if is_ours {
         StoreError::Corrupt(damage)
     } else {

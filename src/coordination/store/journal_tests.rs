@@ -18,8 +18,8 @@ fn write(image: &mut [u8], index: usize, record: TokenRecord) {
 }
 
 /// Returns a store with `terms` records, and the last of them.
-fn filled(terms: usize) -> (Vec<u8>, TokenRecord) {
-    let mut bytes = image("ledger", None).unwrap();
+fn file_with_terms(terms: usize) -> (Vec<u8>, TokenRecord) {
+    let mut bytes = new_file_bytes("ledger", None).unwrap();
     let mut last = term(1, None);
     for index in 1..=terms {
         last = term(index as u64 * 3, Some((7, u128::MAX - index as u128)));
@@ -36,13 +36,13 @@ fn written_records_are_read_back() {
         Some(term(u64::MAX, Some((u32::MAX, u128::MAX)))),
     ] {
         let next = 1 + usize::from(record.is_some());
-        let bytes = image("ledger", record).unwrap();
+        let bytes = new_file_bytes("ledger", record).unwrap();
         assert_eq!(
             read("ledger", &bytes).unwrap(),
             Journal { last: record, next }
         );
     }
-    let (bytes, last) = filled(63);
+    let (bytes, last) = file_with_terms(63);
     let full = Journal {
         last: Some(last),
         next: 64,
@@ -57,9 +57,13 @@ fn written_records_are_read_back() {
 #[test]
 fn name_has_1_to_32_bytes_and_must_match_exactly() {
     for (length, fits) in [(0, false), (1, true), (32, true), (33, false), (300, false)] {
-        assert_eq!(image(&"n".repeat(length), None).is_ok(), fits, "{length}");
+        assert_eq!(
+            new_file_bytes(&"n".repeat(length), None).is_ok(),
+            fits,
+            "{length}"
+        );
     }
-    let bytes = image("ledger", None).unwrap();
+    let bytes = new_file_bytes("ledger", None).unwrap();
     for other in ["ledge", "ledgers", "", "Ledger"] {
         assert!(
             matches!(read(other, &bytes), Err(StoreError::Foreign)),
@@ -70,7 +74,7 @@ fn name_has_1_to_32_bytes_and_must_match_exactly() {
 
 #[test]
 fn j1_truncated_file_is_an_error() {
-    let (bytes, _) = filled(3);
+    let (bytes, _) = file_with_terms(3);
     for length in 0..LENGTH {
         let error = read("ledger", &bytes[..length]).unwrap_err();
         assert!(
@@ -88,7 +92,7 @@ fn j1_truncated_file_is_an_error() {
 #[test]
 fn j2_flipped_byte_is_repaired_or_reported() {
     for (terms, step) in [(0, 1), (1, 1), (3, 1), (63, 31)] {
-        let (bytes, last) = filled(terms);
+        let (bytes, last) = file_with_terms(terms);
         let last = (terms > 0).then_some(last);
         // Without `MAINSTAY_THOROUGH`, test only every 19th offset. The step is odd, because even
         // and odd offsets get different damage.
@@ -107,8 +111,8 @@ fn j2_flipped_byte_is_repaired_or_reported() {
 
 #[test]
 fn j2_either_half_can_be_lost() {
-    let (bytes, last) = filled(3);
-    for lost in [0..HALF, HALF..LENGTH] {
+    let (bytes, last) = file_with_terms(3);
+    for lost in [0..HALF_LENGTH, HALF_LENGTH..LENGTH] {
         for filler in [0x00, 0xA5] {
             let mut damaged = bytes.clone();
             damaged[lost.clone()].fill(filler);
@@ -123,7 +127,7 @@ fn j2_either_half_can_be_lost() {
 
 #[test]
 fn j3_torn_write_leaves_the_old_or_the_new_record() {
-    let (bytes, last) = filled(2);
+    let (bytes, last) = file_with_terms(2);
     let next = term(99, Some((1, 1)));
     let mut written = bytes.clone();
     write(&mut written, 3, next);
@@ -146,7 +150,7 @@ fn j3_torn_write_leaves_the_old_or_the_new_record() {
 #[test]
 fn j3_j4_damage_not_caused_by_a_crash_is_an_error() {
     let read_with_damage = |damaged_slots: &[usize], filler: u8| {
-        let (mut bytes, _) = filled(3);
+        let (mut bytes, _) = file_with_terms(3);
         for &index in damaged_slots {
             for at in offsets(index).unwrap() {
                 bytes[at..at + SLOT].fill(filler);
@@ -168,20 +172,20 @@ fn j3_j4_damage_not_caused_by_a_crash_is_an_error() {
             "{damaged_slots:?} {filler}"
         );
     }
-    let (mut bytes, last) = filled(3);
+    let (mut bytes, last) = file_with_terms(3);
     write(&mut bytes, 4, last);
     assert!(
         matches!(read("ledger", &bytes), Err(StoreError::Corrupt(_))),
         "the tokens do not increase"
     );
-    let (mut bytes, _) = filled(3);
+    let (mut bytes, _) = file_with_terms(3);
     let [first, _] = offsets(3).unwrap();
     bytes[first..first + SLOT].copy_from_slice(&slot(3, term(1000, None)));
     assert!(
         matches!(read("ledger", &bytes), Err(StoreError::Corrupt(_))),
         "the copies differ"
     );
-    let (mut bytes, _) = filled(3);
+    let (mut bytes, _) = file_with_terms(3);
     let moved = slot(3, term(1000, None));
     for at in offsets(4).unwrap() {
         bytes[at..at + SLOT].copy_from_slice(&moved);
@@ -204,7 +208,7 @@ fn unknown_file_is_foreign_and_empty_file_is_damaged() {
 /// Files of the first release must stay readable.
 #[test]
 fn file_format_is_stable() {
-    let bytes = image("ledger", Some(term(7, Some((2, 3))))).unwrap();
+    let bytes = new_file_bytes("ledger", Some(term(7, Some((2, 3))))).unwrap();
     let hex = |slot: usize| {
         let pairs = bytes[slot * SLOT..][..SLOT].chunks_exact(16);
         let number = |pair: &[u8]| u128::from_be_bytes(pair.try_into().unwrap());
@@ -215,8 +219,8 @@ fn file_format_is_stable() {
     assert_eq!(hex(0).trim_end_matches('0'), header);
     let record = "b135a6020700000000000000030000000000000000000000000000000200000001";
     assert_eq!(hex(1).trim_end_matches('0'), record);
-    assert_eq!(bytes[..HALF], bytes[HALF..]);
-    assert!(bytes[2 * SLOT..HALF].iter().all(|&byte| byte == 0));
+    assert_eq!(bytes[..HALF_LENGTH], bytes[HALF_LENGTH..]);
+    assert!(bytes[2 * SLOT..HALF_LENGTH].iter().all(|&byte| byte == 0));
 }
 
 #[test]

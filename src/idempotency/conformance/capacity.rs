@@ -29,7 +29,7 @@ async fn claimed_key_is_never_dropped_for_room<S: Store>(
     subject: &Subject<S>,
     keys: usize,
 ) -> CaseResult {
-    let claims = fill(subject, keys).await?;
+    let claims = claim_new_keys(subject, keys).await?;
     for _ in 0..3 {
         subject
             .expect_claim(&subject.new_claim(), Claimed::Full)
@@ -66,7 +66,7 @@ async fn finished_key_is_never_dropped_for_room<S: Store>(
     subject: &Subject<S>,
     keys: usize,
 ) -> CaseResult {
-    let claims = fill(subject, keys).await?;
+    let claims = claim_new_keys(subject, keys).await?;
     for claim in &claims {
         subject
             .expect_finish(claim, result(), Fenced::Applied)
@@ -85,14 +85,14 @@ async fn finished_key_is_never_dropped_for_room<S: Store>(
         }
     }
     subject.wait_units(RETENTION + 1).await;
-    fill(subject, keys).await?;
+    claim_new_keys(subject, keys).await?;
     Ok(())
 }
 
-async fn fill<S: Store>(subject: &Subject<S>, keys: usize) -> CaseResult<Vec<Claim>> {
+async fn claim_new_keys<S: Store>(subject: &Subject<S>, keys: usize) -> CaseResult<Vec<Claim>> {
     let mut claims = Vec::new();
     for _ in 0..keys {
-        claims.push(subject.pending().await?);
+        claims.push(subject.granted_claim().await?);
     }
     Ok(claims)
 }

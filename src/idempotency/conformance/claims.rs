@@ -28,7 +28,7 @@ cases![
 async fn first_claim_is_granted_and_others_find_it_in_flight<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     subject.expect_in_flight(&other_owner(&claim)).await?;
     // A running lease cannot be taken over.
     subject.expect_in_flight(&taking_over(&claim)).await
@@ -38,7 +38,7 @@ async fn first_claim_is_granted_and_others_find_it_in_flight<S: Store>(
 async fn repeated_claim_is_granted_with_the_same_attempt<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     subject.expect_claim(&claim, acquired(1)).await?;
     // The lease restarts each time.
     subject.wait_units(LEASE - 1).await;
@@ -82,7 +82,7 @@ async fn dropped_claim_can_be_repeated<S: Store>(subject: &Subject<S>) -> CaseRe
 async fn other_fingerprint_is_a_mismatch_while_claimed<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     expect_mismatches(subject, &claim).await?;
     subject
         .expect_finish(&claim, result(), Fenced::Applied)
@@ -102,13 +102,13 @@ async fn other_fingerprint_is_a_mismatch_after_a_lapse<S: Store>(
 async fn other_fingerprint_is_a_mismatch_when_finished<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
-    let claim = subject.done().await?;
+    let claim = subject.finished_claim().await?;
     expect_mismatches(subject, &claim).await?;
     subject
         .expect_claim(&other_owner(&claim), Claimed::Done(result()))
         .await?;
 
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     let tombstone = Stored::Tombstone(Tombstone::Streaming);
     subject
         .expect_finish(&claim, tombstone, Fenced::Applied)
@@ -183,7 +183,7 @@ async fn stored_result_equals_finished_result<S: Store>(subject: &Subject<S>) ->
     let records = [Vec::new(), vec![0], all.clone(), all.repeat(256)].map(Bytes::from);
     let records = records.map(Stored::Record).into_iter();
     for stored in records.chain(reasons.map(Stored::Tombstone)) {
-        let claim = subject.pending().await?;
+        let claim = subject.granted_claim().await?;
         subject
             .expect_finish(&claim, stored.clone(), Fenced::Applied)
             .await?;

@@ -20,7 +20,7 @@ cases![
 ];
 
 async fn finished_result_is_returned_to_every_claim<S: Store>(subject: &Subject<S>) -> CaseResult {
-    let claim = subject.done().await?;
+    let claim = subject.finished_claim().await?;
     for claim in [other_owner(&claim), taking_over(&claim), claim] {
         subject
             .expect_claim(&claim, Claimed::Done(result()))
@@ -31,7 +31,7 @@ async fn finished_result_is_returned_to_every_claim<S: Store>(subject: &Subject<
 
 /// The response to the finish was lost, so the owner finishes again.
 async fn repeated_finish_keeps_the_first_result<S: Store>(subject: &Subject<S>) -> CaseResult {
-    let claim = subject.done().await?;
+    let claim = subject.finished_claim().await?;
     subject
         .expect_finish(&claim, result(), Fenced::Applied)
         .await?;
@@ -66,7 +66,7 @@ async fn finish_of_an_unknown_key_is_stored<S: Store>(subject: &Subject<S>) -> C
         .expect_claim(&other_owner(&claim), Claimed::Done(result()))
         .await?;
 
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     subject.expect_purge(&claim, true).await?;
     subject
         .expect_finish(&claim, result(), Fenced::Applied)
@@ -75,7 +75,7 @@ async fn finish_of_an_unknown_key_is_stored<S: Store>(subject: &Subject<S>) -> C
         .expect_claim(&taking_over(&claim), Claimed::Done(result()))
         .await?;
 
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     subject.wait_units(RETENTION + 1).await;
     subject
         .expect_finish(&claim, result(), Fenced::Applied)
@@ -86,7 +86,7 @@ async fn finish_of_an_unknown_key_is_stored<S: Store>(subject: &Subject<S>) -> C
 }
 
 async fn other_owner_changes_nothing<S: Store>(subject: &Subject<S>) -> CaseResult {
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     for other in [other_owner(&claim), other_request(&claim)] {
         subject
             .expect_finish(&other, record("other"), Fenced::Superseded)
@@ -120,14 +120,14 @@ async fn operations_on_an_unknown_key_return_gone<S: Store>(subject: &Subject<S>
         .expect_claim(&other_request(&claim), acquired(1))
         .await?;
 
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     subject.wait_units(RETENTION + 1).await;
     subject.expect_renew(&claim, Fenced::Gone).await?;
     subject.expect_release(&claim, Fenced::Gone).await
 }
 
 async fn release_frees_the_key_at_once<S: Store>(subject: &Subject<S>) -> CaseResult {
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     subject.expect_release(&claim, Fenced::Applied).await?;
     let again = subject.release(&claim).await?;
     if again == Fenced::Superseded {
@@ -142,7 +142,7 @@ async fn release_frees_the_key_at_once<S: Store>(subject: &Subject<S>) -> CaseRe
 }
 
 async fn finished_key_cannot_be_released<S: Store>(subject: &Subject<S>) -> CaseResult {
-    let claim = subject.done().await?;
+    let claim = subject.finished_claim().await?;
     subject.expect_release(&claim, Fenced::Superseded).await?;
     subject
         .expect_claim(&other_owner(&claim), Claimed::Done(result()))
@@ -162,8 +162,8 @@ async fn purge_removes_a_key_in_any_state<S: Store>(subject: &Subject<S>) -> Cas
     let expired = subject.lease_expired().await?;
     let unknown = subject.claim(&other_owner(&expired)).await?;
     expect_eq("claim", &Claimed::OutcomeUnknown { attempt: 1 }, &unknown)?;
-    let pending = subject.pending().await?;
-    let done = subject.done().await?;
+    let pending = subject.granted_claim().await?;
+    let done = subject.finished_claim().await?;
     for claim in [expired, pending, done] {
         subject.expect_purge(&claim, true).await?;
         subject.expect_purge(&claim, false).await?;

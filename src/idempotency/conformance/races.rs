@@ -60,7 +60,7 @@ async fn either_a_late_finish_or_one_takeover_succeeds<S: Store>(
 ) -> CaseResult {
     let mut expired = Vec::new();
     for _ in 0..ROUNDS {
-        expired.push(subject.pending().await?);
+        expired.push(subject.granted_claim().await?);
     }
     subject.wait_units(LEASE + 1).await;
     for claim in expired {

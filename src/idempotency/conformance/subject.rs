@@ -70,7 +70,7 @@ impl<S: Store> Subject<S> {
     }
 
     /// Returns a claim that was granted.
-    pub(super) async fn pending(&self) -> CaseResult<Claim> {
+    pub(super) async fn granted_claim(&self) -> CaseResult<Claim> {
         let claim = self.new_claim();
         self.expect_claim(&claim, Claimed::Acquired { attempt: 1 })
             .await?;
@@ -79,14 +79,14 @@ impl<S: Store> Subject<S> {
 
     /// Returns a claim that was granted, and whose lease has expired.
     pub(super) async fn lease_expired(&self) -> CaseResult<Claim> {
-        let claim = self.pending().await?;
+        let claim = self.granted_claim().await?;
         self.wait_units(LEASE + 1).await;
         Ok(claim)
     }
 
     /// Returns a claim that was finished with [`result`].
-    pub(super) async fn done(&self) -> CaseResult<Claim> {
-        let claim = self.pending().await?;
+    pub(super) async fn finished_claim(&self) -> CaseResult<Claim> {
+        let claim = self.granted_claim().await?;
         self.expect_finish(&claim, result(), Fenced::Applied)
             .await?;
         Ok(claim)

@@ -25,7 +25,7 @@ cases![
 async fn lease_starts_at_the_claim_and_at_each_renewal<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     subject.wait_units(LEASE - 2).await;
     subject.expect_in_flight(&taking_over(&claim)).await?;
     for _ in 0..3 {
@@ -42,7 +42,7 @@ async fn lease_starts_at_the_claim_and_at_each_renewal<S: Store>(
 async fn finished_key_expires_when_its_retention_ends<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
-    let claim = subject.done().await?;
+    let claim = subject.finished_claim().await?;
     subject.wait_units(RETENTION - 2).await;
     subject
         .expect_claim(&taking_over(&claim), Claimed::Done(result()))
@@ -54,7 +54,7 @@ async fn finished_key_expires_when_its_retention_ends<S: Store>(
 }
 
 async fn finish_starts_its_own_retention<S: Store>(subject: &Subject<S>) -> CaseResult {
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     subject.wait_units(LEASE).await;
     subject
         .expect_finish(&claim, result(), Fenced::Applied)
@@ -69,7 +69,7 @@ async fn finish_starts_its_own_retention<S: Store>(subject: &Subject<S>) -> Case
         .await?;
 
     // A retention that is shorter than that of the claim.
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     let brief = Claim {
         retention: subject.units(2),
         ..claim
@@ -86,7 +86,7 @@ async fn finish_starts_its_own_retention<S: Store>(subject: &Subject<S>) -> Case
 async fn lapsed_claim_expires_when_its_retention_ends<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     subject.wait_units(RETENTION - 2).await;
     subject
         .expect_claim(&other_request(&claim), Claimed::Mismatch)
@@ -101,7 +101,7 @@ async fn lapsed_claim_expires_when_its_retention_ends<S: Store>(
 
 /// An execution that runs longer than its retention keeps its key.
 async fn renewals_keep_a_claim_beyond_its_retention<S: Store>(subject: &Subject<S>) -> CaseResult {
-    let claim = subject.pending().await?;
+    let claim = subject.granted_claim().await?;
     for _ in 0..RETENTION {
         subject.wait_units(LEASE - 2).await;
         subject.expect_renew(&claim, Fenced::Applied).await?;
@@ -116,7 +116,10 @@ async fn renewals_keep_a_claim_beyond_its_retention<S: Store>(subject: &Subject<
 async fn rejected_claims_do_not_prolong_the_retention<S: Store>(
     subject: &Subject<S>,
 ) -> CaseResult {
-    let (pending, done) = (subject.pending().await?, subject.done().await?);
+    let (pending, done) = (
+        subject.granted_claim().await?,
+        subject.finished_claim().await?,
+    );
     for _ in 0..RETENTION / LEASE {
         for claim in [&pending, &done] {
             subject.claim(&other_owner(claim)).await?;
@@ -182,8 +185,8 @@ async fn zero_and_maximum_durations_are_accepted<S: Store>(subject: &Subject<S>)
 async fn wait_for_a_change_ends_in_time<S: Store>(subject: &Subject<S>) -> CaseResult {
     let keys = [
         subject.new_claim(),
-        subject.pending().await?,
-        subject.done().await?,
+        subject.granted_claim().await?,
+        subject.finished_claim().await?,
         subject.lease_expired().await?,
     ];
     for claim in keys {

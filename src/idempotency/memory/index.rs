@@ -147,7 +147,7 @@ impl Index {
     }
 
     /// Returns the number of finished keys.
-    pub(super) fn done(&self) -> usize {
+    pub(super) fn finished_count(&self) -> usize {
         self.records.len().saturating_add(self.empty.len())
     }
 
@@ -196,6 +196,9 @@ impl Index {
         assert_eq!(expiries, self.expiries.len(), "expiries of no key");
         let first = self.expiries.first().map(|(at, _)| *at);
         assert_eq!(self.earliest_expiry, first, "the soonest expiry");
-        assert_eq!((done, tombstones), (self.done(), self.tombstones()));
+        assert_eq!(
+            (done, tombstones),
+            (self.finished_count(), self.tombstones())
+        );
     }
 }

@@ -203,7 +203,7 @@ impl Shard {
 
     /// Returns the numbers of claimed keys, finished keys, and tombstones among the finished ones.
     pub(super) fn counts(&self) -> [usize; 3] {
-        let done = self.index.done();
+        let done = self.index.finished_count();
         let claims = self.entries.len().saturating_sub(done);
         [claims, done, self.index.tombstones()]
     }

@@ -108,7 +108,7 @@ impl MemoryStore {
     pub(super) fn with_rng(rng: &Rng, config: MemoryStoreConfig) -> Result<Self, ConfigError> {
         config.validate()?;
         let hash_builder = KeyHashBuilder::random(rng);
-        let shards = 0..shards(&config);
+        let shards = 0..shard_count(&config);
         let shared = Shared {
             shards: shards
                 .map(|_| Lock::new(Shard::new(hash_builder.clone())))
@@ -152,7 +152,7 @@ impl fmt::Debug for MemoryStore {
 
 /// Returns the number of shards, a power of two. Fewer shards than processors would cause waiting;
 /// more shards than keys would be useless.
-fn shards(config: &MemoryStoreConfig) -> usize {
+fn shard_count(config: &MemoryStoreConfig) -> usize {
     let processors = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
     let wanted = processors.saturating_mul(4).next_power_of_two();
     let keys = config.records.min(config.bytes / KEY_BYTES);
