@@ -84,7 +84,7 @@ impl ByCode {
         mut self,
         codes: impl IntoIterator<Item = Code>, // for `tonic::Code`s, use `.retry_codes(..)`
     ) -> Self {
-        self.transient = bits(codes);
+        self.transient = code_set(codes);
         self
     }
 
@@ -94,7 +94,7 @@ impl ByCode {
     /// open the circuit for all callers. This setting takes precedence over the others.
     #[must_use]
     pub fn answers(mut self, codes: impl IntoIterator<Item = Code>) -> Self {
-        self.answers = bits(codes);
+        self.answers = code_set(codes);
         self
     }
 
@@ -102,7 +102,7 @@ impl ByCode {
     /// `RESOURCE_EXHAUSTED`. Retries are not affected.
     #[must_use]
     pub fn uncounted(mut self, codes: impl IntoIterator<Item = Code>) -> Self {
-        self.uncounted = bits(codes);
+        self.uncounted = code_set(codes);
         self
     }
 
@@ -224,7 +224,7 @@ const fn conflict(wait: Duration) -> Failure {
         .with_pushback(Pushback::After(wait))
 }
 
-fn bits(codes: impl IntoIterator<Item = Code>) -> u32 {
+fn code_set(codes: impl IntoIterator<Item = Code>) -> u32 {
     codes.into_iter().fold(0, |set, code| set | bit(code))
 }
 

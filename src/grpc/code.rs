@@ -134,7 +134,7 @@ mod tests {
     use super::*;
     use http::HeaderValue;
 
-    fn of(values: &[&[u8]]) -> Option<Code> {
+    fn code_from_values(values: &[&[u8]]) -> Option<Code> {
         let mut metadata = HeaderMap::new();
         for value in values {
             metadata.append(GRPC_STATUS, HeaderValue::from_bytes(value).unwrap());
@@ -147,7 +147,10 @@ mod tests {
         for (number, code) in (0_u32..).zip(Code::ALL) {
             assert_eq!(u32::from(code.number()), number);
             assert_eq!(Code::of_number(number), code);
-            assert_eq!(of(&[number.to_string().as_bytes()]), Some(code));
+            assert_eq!(
+                code_from_values(&[number.to_string().as_bytes()]),
+                Some(code)
+            );
         }
     }
 
@@ -157,7 +160,11 @@ mod tests {
             assert_eq!(Code::of_number(number), Code::Unknown);
         }
         for wire in ["17", "4294967295", "4294967296", &"9".repeat(4000)] {
-            assert_eq!(of(&[wire.as_bytes()]), Some(Code::Unknown), "{wire}");
+            assert_eq!(
+                code_from_values(&[wire.as_bytes()]),
+                Some(Code::Unknown),
+                "{wire}"
+            );
         }
     }
 
@@ -168,16 +175,16 @@ mod tests {
             b"0,0", b"\xff",
         ];
         for wire in odd {
-            assert_eq!(of(&[wire]), Some(Code::Unknown), "{wire:?}");
+            assert_eq!(code_from_values(&[wire]), Some(Code::Unknown), "{wire:?}");
         }
     }
 
     #[test]
     fn duplicate_statuses_must_be_equal() {
-        assert_eq!(of(&[]), None);
-        assert_eq!(of(&[b"14", b"14"]), Some(Code::Unavailable));
-        assert_eq!(of(&[b"0", b"14"]), Some(Code::Unknown));
-        assert_eq!(of(&[b"14", b"0"]), Some(Code::Unknown));
+        assert_eq!(code_from_values(&[]), None);
+        assert_eq!(code_from_values(&[b"14", b"14"]), Some(Code::Unavailable));
+        assert_eq!(code_from_values(&[b"0", b"14"]), Some(Code::Unknown));
+        assert_eq!(code_from_values(&[b"14", b"0"]), Some(Code::Unknown));
     }
 
     #[test]

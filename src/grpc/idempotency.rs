@@ -157,7 +157,7 @@ mod tests {
     use Verdict::{Keep, Release, Unknown};
 
     /// Reads the verdict from the trailers and from the headers, which must agree.
-    fn of(policy: &ResultPolicy, code: Code) -> Verdict {
+    fn verdict_for(policy: &ResultPolicy, code: Code) -> Verdict {
         let mut metadata = HeaderMap::new();
         metadata.insert("grpc-status", u16::from(code.number()).into());
         let verdict = policy.of_trailers(Some(&metadata));
@@ -186,7 +186,11 @@ mod tests {
                     8 | 10 | 14 => busy,
                     _ => Keep,
                 };
-                assert_eq!(of(&policy, code), expected, "{code:?} by {policy:?}");
+                assert_eq!(
+                    verdict_for(&policy, code),
+                    expected,
+                    "{code:?} by {policy:?}"
+                );
             }
         }
         assert_eq!(ResultPolicy::default().on_error(), OnError::Tombstone);
@@ -201,9 +205,9 @@ mod tests {
             .code(Code::Unavailable, Keep)
             .code(Code::Unavailable, Unknown)
             .code(Code::Ok, Verdict::Tombstone);
-        assert_eq!(of(&policy, Code::Unavailable), Unknown);
-        assert_eq!(of(&policy, Code::Ok), Verdict::Tombstone);
-        assert_eq!(of(&policy, Code::Internal), Release);
+        assert_eq!(verdict_for(&policy, Code::Unavailable), Unknown);
+        assert_eq!(verdict_for(&policy, Code::Ok), Verdict::Tombstone);
+        assert_eq!(verdict_for(&policy, Code::Internal), Release);
     }
 
     #[test]

@@ -88,7 +88,7 @@ impl<'a> Fields<'a> {
 mod tests {
     use super::*;
 
-    fn all(message: &[u8]) -> Result<Vec<Field<'_>>, Malformed> {
+    fn read_all_fields(message: &[u8]) -> Result<Vec<Field<'_>>, Malformed> {
         let mut fields = Fields::of(message);
         let mut all = Vec::new();
         while let Some(field) = fields.next()? {
@@ -99,30 +99,42 @@ mod tests {
 
     #[expect(
         clippy::unnecessary_wraps,
-        reason = "the same type as the result of `all`"
+        reason = "the same type as the result of `read_all_fields`"
     )]
-    fn one(number: u32, value: Value<'_>) -> Result<Vec<Field<'_>>, Malformed> {
+    fn one_field(number: u32, value: Value<'_>) -> Result<Vec<Field<'_>>, Malformed> {
         Ok(vec![Field { number, value }])
     }
 
     /// The examples of protobuf's *Encoding* page.
     #[test]
     fn documented_examples_are_read() {
-        assert_eq!(all(&[0x08, 0x96, 0x01]), one(1, Value::Varint(150)));
+        assert_eq!(
+            read_all_fields(&[0x08, 0x96, 0x01]),
+            one_field(1, Value::Varint(150))
+        );
         let text = [0x12, 0x07, 0x74, 0x65, 0x73, 0x74, 0x69, 0x6e, 0x67];
-        assert_eq!(all(&text), one(2, Value::Bytes(b"testing")));
+        assert_eq!(
+            read_all_fields(&text),
+            one_field(2, Value::Bytes(b"testing"))
+        );
         let message = [0x1a, 0x03, 0x08, 0x96, 0x01];
-        assert_eq!(all(&message), one(3, Value::Bytes(&[0x08, 0x96, 0x01])));
+        assert_eq!(
+            read_all_fields(&message),
+            one_field(3, Value::Bytes(&[0x08, 0x96, 0x01]))
+        );
         let minus_two = [
             0x08, 0xfe, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01,
         ];
-        assert_eq!(all(&minus_two), one(1, Value::Varint(u64::MAX - 1)));
+        assert_eq!(
+            read_all_fields(&minus_two),
+            one_field(1, Value::Varint(u64::MAX - 1))
+        );
     }
 
     #[test]
     fn fixed_width_fields_are_skipped() {
         let message = [0x09, 1, 2, 3, 4, 5, 6, 7, 8, 0x15, 1, 2, 3, 4, 0x18, 7];
-        let fields = all(&message).unwrap();
+        let fields = read_all_fields(&message).unwrap();
         assert_eq!(fields[2].value, Value::Varint(7));
         assert_eq!(
             fields.iter().map(|field| field.number).collect::<Vec<_>>(),
@@ -135,14 +147,17 @@ mod tests {
         let mut message = [0xff; 11];
         message[0] = 0x08;
         message[10] = 0x01;
-        assert_eq!(all(&message), one(1, Value::Varint(u64::MAX)));
-        message[10] = 0x02;
-        assert_eq!(all(&message), Err(Malformed));
-        message[10] = 0x81;
-        assert_eq!(all(&message), Err(Malformed), "eleven bytes");
         assert_eq!(
-            all(&[0x08, 0x80, 0x80, 0x00]),
-            one(1, Value::Varint(0)),
+            read_all_fields(&message),
+            one_field(1, Value::Varint(u64::MAX))
+        );
+        message[10] = 0x02;
+        assert_eq!(read_all_fields(&message), Err(Malformed));
+        message[10] = 0x81;
+        assert_eq!(read_all_fields(&message), Err(Malformed), "eleven bytes");
+        assert_eq!(
+            read_all_fields(&[0x08, 0x80, 0x80, 0x00]),
+            one_field(1, Value::Varint(0)),
             "padded with zero bytes"
         );
     }
@@ -155,25 +170,29 @@ mod tests {
         let ends = [0, 3, 7, 16];
         for length in 0..=message.len() {
             let is_whole = ends.contains(&length);
-            assert_eq!(all(&message[..length]).is_ok(), is_whole, "{length}");
+            assert_eq!(
+                read_all_fields(&message[..length]).is_ok(),
+                is_whole,
+                "{length}"
+            );
         }
     }
 
     #[test]
     fn length_past_the_end_is_malformed() {
-        assert_eq!(all(&[0x12, 0x03, b'a', b'b']), Err(Malformed));
+        assert_eq!(read_all_fields(&[0x12, 0x03, b'a', b'b']), Err(Malformed));
         let mut huge = vec![0x12];
         huge.extend([0xff; 9]);
         huge.push(0x01);
-        assert_eq!(all(&huge), Err(Malformed));
+        assert_eq!(read_all_fields(&huge), Err(Malformed));
     }
 
     #[test]
     fn field_zero_and_unknown_types_are_malformed() {
         for tag in [0x00, 0x02, 0x0b, 0x0c, 0x0e, 0x0f] {
-            assert_eq!(all(&[tag, 0x00]), Err(Malformed), "{tag:#x}");
+            assert_eq!(read_all_fields(&[tag, 0x00]), Err(Malformed), "{tag:#x}");
         }
         let tag_past_32_bits = [0x80, 0x80, 0x80, 0x80, 0x10, 0x00];
-        assert_eq!(all(&tag_past_32_bits), Err(Malformed));
+        assert_eq!(read_all_fields(&tag_past_32_bits), Err(Malformed));
     }
 }

@@ -68,7 +68,7 @@ mod tests {
     use super::*;
     use http::HeaderValue;
 
-    fn of(values: &[&[u8]]) -> Pushback {
+    fn pushback_from_values(values: &[&[u8]]) -> Pushback {
         let mut metadata = HeaderMap::new();
         for value in values {
             let value = HeaderValue::from_bytes(value).unwrap();
@@ -83,10 +83,10 @@ mod tests {
 
     #[test]
     fn number_is_a_wait_in_milliseconds() {
-        assert_eq!(of(&[b"0"]), after(0));
-        assert_eq!(of(&[b"1"]), after(1));
-        assert_eq!(of(&[b"1500"]), after(1500));
-        assert_eq!(of(&[b"2147483647"]), after(2_147_483_647));
+        assert_eq!(pushback_from_values(&[b"0"]), after(0));
+        assert_eq!(pushback_from_values(&[b"1"]), after(1));
+        assert_eq!(pushback_from_values(&[b"1500"]), after(1500));
+        assert_eq!(pushback_from_values(&[b"2147483647"]), after(2_147_483_647));
     }
 
     #[test]
@@ -109,14 +109,14 @@ mod tests {
             b"\xff\xfe",
         ];
         for value in never {
-            assert_eq!(of(&[value]), Pushback::Never, "{value:?}");
+            assert_eq!(pushback_from_values(&[value]), Pushback::Never, "{value:?}");
         }
     }
 
     #[test]
     fn duplicate_values_forbid_retry() {
-        assert_eq!(of(&[]), Pushback::None);
-        assert_eq!(of(&[b"5", b"5"]), Pushback::Never);
+        assert_eq!(pushback_from_values(&[]), Pushback::None);
+        assert_eq!(pushback_from_values(&[b"5", b"5"]), Pushback::Never);
     }
 
     #[test]

@@ -52,15 +52,15 @@ pub fn server<L>(layers: L) -> ServerLayer<L> {
 
 /// Layers that are adapted to a tonic server; made by [`server()`].
 #[derive(Clone, Debug)]
-pub struct ServerLayer<L>(Adapted<L>);
+pub struct ServerLayer<L>(ServerLayers<L>);
 
-type Adapted<L> = (RespondLayer, BoxedBodiesLayer, L, ErrorLayer);
+type ServerLayers<L> = (RespondLayer, BoxedBodiesLayer, L, ErrorLayer);
 
 impl<S, L> Layer<S> for ServerLayer<L>
 where
-    Adapted<L>: Layer<S>,
+    ServerLayers<L>: Layer<S>,
 {
-    type Service = Layered<<Adapted<L> as Layer<S>>::Service, S>;
+    type Service = Layered<<ServerLayers<L> as Layer<S>>::Service, S>;
 
     fn layer(&self, inner: S) -> Self::Service {
         self.0.named_layer(inner)

@@ -32,7 +32,7 @@ impl Advice {
     }
 
     pub(super) fn read(status: u16, headers: &HeaderMap) -> Self {
-        let wait = millis(headers).or_else(|| retry_after(headers));
+        let wait = wait_from_millis_headers(headers).or_else(|| retry_after(headers));
         let wait = wait.or_else(|| implied_wait(status, headers));
         let is_replay = is_replay(headers);
         // A replay has the headers of the first response, so its advice is out of date.
@@ -65,7 +65,7 @@ pub(crate) fn is_replay(headers: &HeaderMap) -> bool {
 
 /// Reads the headers that give a wait in milliseconds. Such a wait is more exact than
 /// `Retry-After`, if a response has both.
-fn millis(headers: &HeaderMap) -> Option<Duration> {
+fn wait_from_millis_headers(headers: &HeaderMap) -> Option<Duration> {
     let names = ["retry-after-ms", "x-ms-retry-after-ms"].into_iter();
     let values = names.flat_map(|name| headers.get_all(name));
     let numbers = values.filter_map(|value| seconds(value.to_str().ok()?));

@@ -218,7 +218,7 @@ mod tests {
     use http::header::RETRY_AFTER;
     use std::time::Duration;
 
-    fn of(status: u16, retry_after: Option<&str>) -> Outcome {
+    fn classify_status(status: u16, retry_after: Option<&str>) -> Outcome {
         let mut response = http::Response::builder().status(status);
         if let Some(value) = retry_after {
             response = response.header(RETRY_AFTER, value);
@@ -238,7 +238,7 @@ mod tests {
                 408 | 500 | 502 | 504 | 506.. => Outcome::Failure(Failure::transient()),
                 _ => Outcome::Success,
             };
-            assert_eq!(of(status, None), expected, "{status}");
+            assert_eq!(classify_status(status, None), expected, "{status}");
         }
     }
 
@@ -247,18 +247,18 @@ mod tests {
         let failure = Failure::transient().with_counted(false);
         let after = Pushback::After(Duration::from_secs(2));
         assert_eq!(
-            of(409, Some("2")),
+            classify_status(409, Some("2")),
             Outcome::Failure(failure.with_pushback(after))
         );
-        assert_eq!(of(409, Some("0")), Outcome::Failure(failure));
-        assert_eq!(of(409, None), Outcome::Success);
-        assert_eq!(of(409, Some("soon")), Outcome::Success);
+        assert_eq!(classify_status(409, Some("0")), Outcome::Failure(failure));
+        assert_eq!(classify_status(409, None), Outcome::Success);
+        assert_eq!(classify_status(409, Some("soon")), Outcome::Success);
     }
 
     #[test]
     fn only_transient_failures_carry_the_pushback() {
         let asked = |status| {
-            of(status, Some("7"))
+            classify_status(status, Some("7"))
                 .failure()
                 .map_or(Pushback::None, Failure::requested_pushback)
         };
@@ -278,10 +278,10 @@ mod tests {
                 529 => Some(Declined::Overload),
                 _ => None,
             };
-            let failure = of(status, Some("1")).failure();
+            let failure = classify_status(status, Some("1")).failure();
             assert_eq!(failure.and_then(Failure::declined), expected, "{status}");
         }
-        let failure = of(429, None).failure().unwrap();
+        let failure = classify_status(429, None).failure().unwrap();
         assert_eq!(failure.was_executed(), Executed::Unknown);
         assert!(failure.with_counted(true).declined().is_some());
         assert!(
@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn retry_after_of_zero_is_ignored() {
         assert_eq!(
-            of(503, Some("0")),
+            classify_status(503, Some("0")),
             Outcome::Failure(Failure::overload()),
             "a wait of zero would bring all clients back at once"
         );

@@ -31,32 +31,32 @@ enum Source<B> {
 }
 
 impl<B> FallbackBody<B> {
-    pub(crate) const fn own(body: B) -> Self {
+    pub(crate) const fn primary(body: B) -> Self {
         Self(Source::Primary(body))
     }
 
     /// Returns the body for a response with these headers. A gRPC call without a status gets `OK`.
-    pub(crate) fn made(data: Bytes, headers: &HeaderMap) -> Self {
+    pub(crate) fn from_bytes(data: Bytes, headers: &HeaderMap) -> Self {
         let kind = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
         let is_grpc = matches!(kind, Some(b"application/grpc" | b"application/grpc+proto"));
         let has_trailers = is_grpc && !headers.contains_key(GRPC_STATUS);
         Self(Source::InMemory { data, has_trailers })
     }
 
-    pub(crate) fn second<T>(body: T) -> Self
+    pub(crate) fn secondary<T>(body: T) -> Self
     where
         T: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        Self(Source::Secondary(Lock::new(Box::pin(FallbackBody::own(
-            body,
-        )))))
+        Self(Source::Secondary(Lock::new(Box::pin(
+            FallbackBody::primary(body),
+        ))))
     }
 }
 
 /// A body in memory, for the responses of [`RespondLayer`](super::RespondLayer).
 impl<B> From<Bytes> for FallbackBody<B> {
     fn from(data: Bytes) -> Self {
-        Self::made(data, &HeaderMap::new())
+        Self::from_bytes(data, &HeaderMap::new())
     }
 }
 

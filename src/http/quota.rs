@@ -125,7 +125,9 @@ fn is_rate_limit(advice: &Advice) -> bool {
 }
 
 fn is_cached(headers: &HeaderMap) -> bool {
-    let age = headers.get(AGE).and_then(|age| units(age.to_str().ok()?));
+    let age = headers
+        .get(AGE)
+        .and_then(|age| parse_units(age.to_str().ok()?));
     age.is_some_and(|age| age > 0)
 }
 
@@ -147,18 +149,18 @@ struct Fields {
 impl Fields {
     fn set(&mut self, key: &str, value: &str, headers: &HeaderMap) {
         match key {
-            "remaining" | "r" | "a" => self.remaining = units(value),
+            "remaining" | "r" | "a" => self.remaining = parse_units(value),
             // `RateLimitFields` writes this parameter after `a` and `w`, which give the rate. The
             // burst size is at least one more than this value.
             "mainstay-now" => {
                 let interval = self.reset.zip(self.remaining);
                 self.reset = interval.and_then(|(window, units)| window.checked_div(units));
-                self.remaining = units(value);
+                self.remaining = parse_units(value);
                 self.limit = self.remaining.map(|units| units.saturating_add(1));
             }
             "renewalperiod" => self.period = seconds(value),
             "reset" | "t" | "w" => {
-                self.reset = self.reset.or_else(|| reset(value, headers));
+                self.reset = self.reset.or_else(|| parse_reset(value, headers));
                 self.has_reset = true;
                 self.is_exact |= value.contains('.') || value.ends_with("ms");
             }
@@ -215,7 +217,7 @@ fn read_limits(headers: &HeaderMap, mut add: impl FnMut(Dimension, Fields)) {
         if name.as_str() == SHOPIFY {
             add(
                 Dimension::Requests,
-                shopify(value.to_str().unwrap_or_default()),
+                parse_shopify_limit(value.to_str().unwrap_or_default()),
             );
         }
         let Some(suffix) = suffix(name.as_str()) else {
@@ -232,7 +234,7 @@ fn read_limits(headers: &HeaderMap, mut add: impl FnMut(Dimension, Fields)) {
         for (unit, _, fields) in &mut by_unit {
             let key = suffix.strip_prefix(*unit).or(suffix.strip_suffix(*unit));
             match key.map(|key| key.trim_matches('-')) {
-                Some("limit") => fields.limit = units(value),
+                Some("limit") => fields.limit = parse_units(value),
                 Some(key) => fields.set(key, value, headers),
                 None => {}
             }
@@ -245,9 +247,9 @@ fn read_limits(headers: &HeaderMap, mut add: impl FnMut(Dimension, Fields)) {
 }
 
 /// Reads the used requests and the size of the bucket, as in `32/40`.
-fn shopify(value: &str) -> Fields {
+fn parse_shopify_limit(value: &str) -> Fields {
     let (used, limit) = value.split_once('/').unwrap_or_default();
-    let (used, limit) = (units(used), units(limit));
+    let (used, limit) = (parse_units(used), parse_units(limit));
     Fields {
         limit,
         period: Some(SHOPIFY_PERIOD),
@@ -327,12 +329,12 @@ fn suffix(name: &str) -> Option<&str> {
 }
 
 /// Parses a number, which may have a fraction. Some services send -1 for no limit.
-fn units(text: &str) -> Option<u32> {
+fn parse_units(text: &str) -> Option<u32> {
     let whole: u64 = text.trim().split('.').next()?.parse().ok()?;
     Some(u32::try_from(whole).unwrap_or(u32::MAX))
 }
 
-fn reset(text: &str, headers: &HeaderMap) -> Option<Duration> {
+fn parse_reset(text: &str, headers: &HeaderMap) -> Option<Duration> {
     let text = text.trim();
     if seconds(text).is_some() {
         return numeric_reset(text, headers);

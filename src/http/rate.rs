@@ -212,7 +212,7 @@ mod tests {
         ForwardedFor::behind(NonZeroUsize::new(proxies).unwrap()).key(&request)
     }
 
-    fn of(address: &str) -> Option<RateKey> {
+    fn address_key(address: &str) -> Option<RateKey> {
         address.parse().ok().map(RateKey::address)
     }
 
@@ -225,10 +225,10 @@ mod tests {
             b",,",
             b"x\"",
         ] {
-            assert_eq!(key(1, &[forged, b"192.0.2.1"]), of("192.0.2.1"));
+            assert_eq!(key(1, &[forged, b"192.0.2.1"]), address_key("192.0.2.1"));
             let line = [forged, b", 192.0.2.1"].concat();
-            assert_eq!(key(1, &[&line]), of("192.0.2.1"));
-            assert_eq!(key(2, &[&line, b"192.0.2.9"]), of("192.0.2.1"));
+            assert_eq!(key(1, &[&line]), address_key("192.0.2.1"));
+            assert_eq!(key(2, &[&line, b"192.0.2.9"]), address_key("192.0.2.1"));
         }
     }
 
@@ -236,7 +236,7 @@ mod tests {
     fn address_is_counted_from_the_right_over_all_fields() {
         let lines: [&[u8]; 2] = [b"192.0.2.1, 192.0.2.2", b"192.0.2.3 ,192.0.2.4"];
         for (proxies, address) in [(1, "192.0.2.4"), (2, "192.0.2.3"), (3, "192.0.2.2")] {
-            assert_eq!(key(proxies, &lines), of(address));
+            assert_eq!(key(proxies, &lines), address_key(address));
         }
         assert_eq!(key(5, &lines), None);
         assert_eq!(key(usize::MAX, &lines), None);
@@ -261,7 +261,11 @@ mod tests {
     #[test]
     fn address_may_have_a_port_and_brackets() {
         for text in ["192.0.2.1", "192.0.2.1:443", "::ffff:192.0.2.1"] {
-            assert_eq!(key(1, &[text.as_bytes()]), of("192.0.2.1"), "{text}");
+            assert_eq!(
+                key(1, &[text.as_bytes()]),
+                address_key("192.0.2.1"),
+                "{text}"
+            );
         }
         for text in [
             "2001:db8::1",
@@ -269,7 +273,11 @@ mod tests {
             "[2001:db8::1]:443",
             "2001:db8::2",
         ] {
-            assert_eq!(key(1, &[text.as_bytes()]), of("2001:db8::1"), "{text}");
+            assert_eq!(
+                key(1, &[text.as_bytes()]),
+                address_key("2001:db8::1"),
+                "{text}"
+            );
         }
         for text in [
             "unknown",

@@ -22,7 +22,7 @@ pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let sent_at = sent_at(headers);
     let values = headers.get_all(RETRY_AFTER).iter();
     let texts = values.filter_map(|value| value.to_str().ok());
-    texts.filter_map(|text| longest(text, sent_at)).max()
+    texts.filter_map(|text| longest_wait(text, sent_at)).max()
 }
 
 /// Returns the wait until a time of day in a response, counted as for `Retry-After`.
@@ -36,7 +36,7 @@ fn sent_at(headers: &HeaderMap) -> Option<SystemTime> {
 
 /// Returns the longest wait in a list. A date can contain a comma itself, after the name of the
 /// day.
-fn longest(list: &str, sent_at: Option<SystemTime>) -> Option<Duration> {
+fn longest_wait(list: &str, sent_at: Option<SystemTime>) -> Option<Duration> {
     let mut longest = None;
     let mut before = "";
     for part in list.split(',') {

@@ -16,11 +16,11 @@ use absent as reqwest;
 use absent as tonic;
 
 /// Classifies the error of a client. Returns `None` for an error of any other type.
-pub(super) fn read(error: &(dyn StdError + 'static)) -> Option<Outcome> {
-    hyper::read(error)
-        .or_else(|| hyper_util::read(error))
-        .or_else(|| reqwest::read(error))
-        .or_else(|| tonic::read(error))
+pub(super) fn classify_error(error: &(dyn StdError + 'static)) -> Option<Outcome> {
+    hyper::classify_error(error)
+        .or_else(|| hyper_util::classify_error(error))
+        .or_else(|| reqwest::classify_error(error))
+        .or_else(|| tonic::classify_error(error))
 }
 
 /// Returns the client's error if `error` is an [`Error`](crate::error::Error) around one.
@@ -56,7 +56,7 @@ mod hyper {
     use crate::guess::error_texts::has_lost_its_connection;
     use crate::transport::{NOT_SENT, stack};
 
-    pub(super) fn read(error: &(dyn StdError + 'static)) -> Option<Outcome> {
+    pub(super) fn classify_error(error: &(dyn StdError + 'static)) -> Option<Outcome> {
         let of_hyper = error.downcast_ref().map(of_hyper);
         of_hyper.or_else(|| error.downcast_ref().map(of_h2))
     }
@@ -121,7 +121,7 @@ mod hyper_util {
 
     use super::hyper;
 
-    pub(super) fn read(error: &(dyn StdError + 'static)) -> Option<Outcome> {
+    pub(super) fn classify_error(error: &(dyn StdError + 'static)) -> Option<Outcome> {
         error.downcast_ref().map(of_client)
     }
 
@@ -140,7 +140,9 @@ mod hyper_util {
             // A new connection that closed before its first request: no server is running behind
             // it.
             Some(error) if is_closed(error) => Outcome::Failure(NOT_SENT),
-            Some(error) => hyper::read(error).unwrap_or(Outcome::Failure(Failure::transient())),
+            Some(error) => {
+                hyper::classify_error(error).unwrap_or(Outcome::Failure(Failure::transient()))
+            }
             None => Outcome::Failure(Failure::transient()),
         }
     }
@@ -164,7 +166,7 @@ mod reqwest {
 
     use super::hyper_util;
 
-    pub(super) fn read(error: &(dyn StdError + 'static)) -> Option<Outcome> {
+    pub(super) fn classify_error(error: &(dyn StdError + 'static)) -> Option<Outcome> {
         let unsent = error.downcast_ref().map(|Unsent(error)| error);
         unsent.or_else(|| error.downcast_ref()).map(of_client)
     }
@@ -177,7 +179,7 @@ mod reqwest {
         if error.is_builder() || error.is_redirect() {
             return Outcome::Ignored;
         }
-        let below = error.source().and_then(hyper_util::read);
+        let below = error.source().and_then(hyper_util::classify_error);
         below.unwrap_or(Outcome::Failure(Failure::transient()))
     }
 }
@@ -196,7 +198,7 @@ mod tonic {
 
     use super::hyper;
 
-    pub(super) fn read(error: &(dyn StdError + 'static)) -> Option<Outcome> {
+    pub(super) fn classify_error(error: &(dyn StdError + 'static)) -> Option<Outcome> {
         error.downcast_ref().map(of_channel)
     }
 
@@ -210,8 +212,8 @@ mod tonic {
         match error.source() {
             None => Outcome::Ignored,
             Some(cause) if cause.is::<ConnectError>() => Outcome::Failure(NOT_SENT),
-            Some(cause) => read(cause)
-                .or_else(|| hyper::read(cause))
+            Some(cause) => classify_error(cause)
+                .or_else(|| hyper::classify_error(cause))
                 .unwrap_or(Outcome::Failure(Failure::transient())),
         }
     }
@@ -225,7 +227,7 @@ mod absent {
 
     use crate::classify::Outcome;
 
-    pub(super) fn read(_: &(dyn StdError + 'static)) -> Option<Outcome> {
+    pub(super) fn classify_error(_: &(dyn StdError + 'static)) -> Option<Outcome> {
         None
     }
 

@@ -101,7 +101,7 @@ pub(crate) use unsent::Unsent;
 pub fn outcome(error: &(dyn StdError + 'static)) -> Outcome {
     let known = match error.downcast_ref::<io::Error>() {
         Some(error) => of_io(error),
-        None => clients::read(error),
+        None => clients::classify_error(error),
     };
     known.unwrap_or(Outcome::Failure(Failure::transient()))
 }

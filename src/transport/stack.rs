@@ -60,7 +60,7 @@ pub(crate) fn service_error<E: StackError + 'static>(
         return None;
     }
     error.service_error().or_else(|| {
-        boxed(error)
+        boxed_inner(error)
             .or_else(|| inner::<io::Error>(error))
             .or_else(|| clients::inner(error))
     })
@@ -75,7 +75,7 @@ pub(super) fn inner<T: StdError + 'static>(error: &dyn Any) -> Option<&(dyn StdE
     }
 }
 
-fn boxed(error: &dyn Any) -> Option<&(dyn StdError + 'static)> {
+fn boxed_inner(error: &dyn Any) -> Option<&(dyn StdError + 'static)> {
     match error.downcast_ref()? {
         Error::<BoxError>::Inner(error) => Some(&**error),
         Error::Rejected(_) => None,

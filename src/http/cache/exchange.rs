@@ -46,7 +46,7 @@ where
             Some(Bypass::Alone) => "alone",
             Some(Bypass::Identity { place, .. }) => place,
         };
-        marked(
+        with_cache_status(
             response,
             CacheStatus::Bypass,
             forward_status("bypass", Some(detail)),
@@ -83,7 +83,7 @@ where
         query.only_if_cached.then(|| {
             let mut response = Response::default();
             *response.status_mut() = StatusCode::GATEWAY_TIMEOUT;
-            mark(
+            with_static_cache_status(
                 response,
                 CacheStatus::Miss,
                 "mainstay; detail=only-if-cached",
@@ -140,7 +140,7 @@ where
                 // The buffered body has a known size, so a server adds `Content-Length`. That
                 // conflicts with `Transfer-Encoding`.
                 parts.headers.remove(TRANSFER_ENCODING);
-                let stored = |rules| reuse(&parts, &data, trailers.as_ref(), rules, &fetch);
+                let stored = |rules| decide_reuse(&parts, &data, trailers.as_ref(), rules, &fetch);
                 let reuse = rules.map_or(Reuse::Never, stored);
                 (ReadBody::whole(data, trailers), reuse)
             }
@@ -159,7 +159,7 @@ where
         let own = Response::from_parts(parts, body);
         let own = apply_conditions(own, &fetch.query.headers, false);
         Read {
-            own: marked(own, CacheStatus::Miss, value),
+            own: with_cache_status(own, CacheStatus::Miss, value),
             reuse,
             miss,
         }
@@ -177,11 +177,11 @@ where
             CacheStatus::Stale => (age, "mainstay; hit; detail=stale"),
             _ => (None, "mainstay; fwd=miss; collapsed"),
         };
-        mark(entry.value.response(&query.headers, age), status, value)
+        with_static_cache_status(entry.value.response(&query.headers, age), status, value)
     }
 }
 
-fn reuse(
+fn decide_reuse(
     parts: &Parts,
     data: &Bytes,
     trailers: Option<&HeaderMap>,
@@ -240,12 +240,16 @@ fn forward_status(forward: &str, detail: Option<&str>) -> Option<HeaderValue> {
         .ok()
 }
 
-fn mark<B>(response: Response<B>, status: CacheStatus, value: &'static str) -> Response<B> {
-    marked(response, status, Some(HeaderValue::from_static(value)))
+fn with_static_cache_status<B>(
+    response: Response<B>,
+    status: CacheStatus,
+    value: &'static str,
+) -> Response<B> {
+    with_cache_status(response, status, Some(HeaderValue::from_static(value)))
 }
 
 /// Adds the cache status as an extension, and appends it to the `Cache-Status` header (RFC 9211).
-fn marked<B>(
+fn with_cache_status<B>(
     mut response: Response<B>,
     status: CacheStatus,
     value: Option<HeaderValue>,

@@ -70,18 +70,18 @@ pub(super) const BAGGAGE: HeaderName = HeaderName::from_static("baggage");
 
 /// The remedy does not suggest `scope`, because that closure cannot see credentials that the client
 /// adds.
-const CLIENT: Bypass = Bypass::Identity {
+const IDENTITY_IN_CLIENT: Bypass = Bypass::Identity {
     place: "client",
     remedy: "give each client a cache of its own, use `build_with` in place of `send_with`, and \
              send cookies as a header of the request",
 };
 
-const EXTENSIONS: Bypass = Bypass::Identity {
+const IDENTITY_IN_EXTENSIONS: Bypass = Bypass::Identity {
     place: "extensions",
     remedy: "use this cache for only one client, and return that user from `scope`",
 };
 
-const BODY: Bypass = Bypass::Identity {
+const IDENTITY_IN_BODY: Bypass = Bypass::Identity {
     place: "body",
     remedy: "use a type of body that the cache can read, such as `Bytes`",
 };
@@ -151,11 +151,11 @@ pub(super) fn hidden_identity(parts: &Parts, body: &dyn Any) -> Option<Bypass> {
         client.is_some_and(|client| client.timeout.is_some()),
     ];
     if client.is_some_and(|client| client.is_ambiguous) {
-        Some(CLIENT)
+        Some(IDENTITY_IN_CLIENT)
     } else if extensions.len() > known.into_iter().filter(|is_there| *is_there).count() {
-        Some(EXTENSIONS)
+        Some(IDENTITY_IN_EXTENSIONS)
     } else {
-        is_empty(body).is_none().then_some(BODY)
+        is_empty(body).is_none().then_some(IDENTITY_IN_BODY)
     }
 }
 
@@ -189,8 +189,8 @@ fn is_empty(body: &dyn Any) -> Option<bool> {
         .or_else(|| body.downcast_ref().map(Vec::<u8>::is_empty))
         .or_else(|| body.downcast_ref::<&str>().map(|text| text.is_empty()))
         .or_else(|| has_ended::<Full<Bytes>>(body))
-        .or_else(|| of_reqwest(body))
-        .or_else(|| of_axum(body))
+        .or_else(|| is_empty_reqwest_body(body))
+        .or_else(|| is_empty_axum_body(body))
 }
 
 fn has_ended<B: Body + 'static>(body: &dyn Any) -> Option<bool> {
@@ -199,23 +199,23 @@ fn has_ended<B: Body + 'static>(body: &dyn Any) -> Option<bool> {
 }
 
 #[cfg(feature = "reqwest")]
-fn of_reqwest(body: &dyn Any) -> Option<bool> {
+fn is_empty_reqwest_body(body: &dyn Any) -> Option<bool> {
     let replayed = || has_ended::<crate::http::ReplayBody<reqwest::Body>>(body);
     has_ended::<reqwest::Body>(body).or_else(replayed)
 }
 
 #[cfg(not(feature = "reqwest"))]
-const fn of_reqwest(_: &dyn Any) -> Option<bool> {
+const fn is_empty_reqwest_body(_: &dyn Any) -> Option<bool> {
     None
 }
 
 #[cfg(feature = "axum")]
-fn of_axum(body: &dyn Any) -> Option<bool> {
+fn is_empty_axum_body(body: &dyn Any) -> Option<bool> {
     let replayed = || has_ended::<crate::http::ReplayBody<axum::body::Body>>(body);
     has_ended::<axum::body::Body>(body).or_else(replayed)
 }
 
 #[cfg(not(feature = "axum"))]
-const fn of_axum(_: &dyn Any) -> Option<bool> {
+const fn is_empty_axum_body(_: &dyn Any) -> Option<bool> {
     None
 }

@@ -87,11 +87,11 @@ impl Index {
         }
     }
 
-    fn personal(&self, query: &Query) -> Slot {
+    fn personal_slot(&self, query: &Query) -> Slot {
         Slot::Response(self.personal, Arc::clone(&query.identity))
     }
 
-    fn not_modified(&self, query: &Query) -> Option<Slot> {
+    fn not_modified_slot(&self, query: &Query) -> Option<Slot> {
         let slot = || {
             Slot::Response(
                 self.personal,
@@ -101,7 +101,7 @@ impl Index {
         (!query.conditions.is_empty()).then(slot)
     }
 
-    fn public(&self, query: &Query) -> Option<Slot> {
+    fn public_slot(&self, query: &Query) -> Option<Slot> {
         let vary = self.vary.as_ref().filter(|_| query.is_shared_cache)?;
         Some(Slot::Response(self.public, vary_key(query, vary).into()))
     }
@@ -202,9 +202,9 @@ impl Storage for ByUrl {
     fn find(store: &StoreOf<Self>, query: &Query) -> Option<EntryOf<Self>> {
         let index = Index::of(store, &query.url)?;
         let slots = [
-            index.public(query),
-            Some(index.personal(query)),
-            index.not_modified(query),
+            index.public_slot(query),
+            Some(index.personal_slot(query)),
+            index.not_modified_slot(query),
         ];
         let responses = slots
             .iter()
@@ -223,12 +223,12 @@ impl Storage for ByUrl {
         };
         // A 304 for the caller's own copy must not replace a stored response that has a body.
         if !entry.as_ref().is_some_and(|it| it.value.is_not_modified()) {
-            store.remove(&index.personal(query));
+            store.remove(&index.personal_slot(query));
         }
-        if let Some(slot) = index.not_modified(query) {
+        if let Some(slot) = index.not_modified_slot(query) {
             store.remove(&slot);
         }
-        if let Some(slot) = index.public(query).filter(|_| entry.is_none()) {
+        if let Some(slot) = index.public_slot(query).filter(|_| entry.is_none()) {
             store.remove(&slot);
         }
         if index.is_empty(store) {

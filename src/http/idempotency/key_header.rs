@@ -168,7 +168,7 @@ impl KeyHeader {
     }
 
     /// Returns the text of the key, if there is exactly one.
-    fn text<B>(&self, request: &Request<B>) -> Result<Option<Vec<u8>>, KeyError> {
+    fn key_text<B>(&self, request: &Request<B>) -> Result<Option<Vec<u8>>, KeyError> {
         let mut lines = Carrier::get_all(request, self.field);
         match (lines.next(), lines.next()) {
             (None, _) => Ok(None),
@@ -189,7 +189,7 @@ where
             return Ok(None);
         }
         let malformed = |error| Unfit::new(Kind::KeyMalformed).because(Arc::new(error));
-        let Some(text) = self.text(request).map_err(malformed)? else {
+        let Some(text) = self.key_text(request).map_err(malformed)? else {
             return if self.is_required {
                 Err(Unfit::new(Kind::KeyMissing))
             } else {

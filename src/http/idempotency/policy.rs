@@ -266,7 +266,7 @@ mod tests {
     use super::*;
     use Verdict::{Keep, Release, Tombstone, Unknown};
 
-    fn of(policy: &ResultPolicy, status: u16) -> Verdict {
+    fn verdict_for(policy: &ResultPolicy, status: u16) -> Verdict {
         policy.of_status(StatusCode::from_u16(status).unwrap())
     }
 
@@ -298,7 +298,11 @@ mod tests {
                     500..=599 => broken,
                     _ => Keep,
                 };
-                assert_eq!(of(&policy, status), expected, "{status} by {policy:?}");
+                assert_eq!(
+                    verdict_for(&policy, status),
+                    expected,
+                    "{status} by {policy:?}"
+                );
             }
             assert_eq!(policy.on_error(), failure);
         }
@@ -311,9 +315,9 @@ mod tests {
             .status(StatusCode::SERVICE_UNAVAILABLE, Unknown)
             .status(StatusCode::OK, Tombstone)
             .retry_server_errors();
-        assert_eq!(of(&policy, 200), Tombstone);
-        assert_eq!(of(&policy, 503), Unknown);
-        assert_eq!(of(&policy, 201), Keep);
-        assert_eq!(of(&policy, 500), Release);
+        assert_eq!(verdict_for(&policy, 200), Tombstone);
+        assert_eq!(verdict_for(&policy, 503), Unknown);
+        assert_eq!(verdict_for(&policy, 201), Keep);
+        assert_eq!(verdict_for(&policy, 500), Release);
     }
 }

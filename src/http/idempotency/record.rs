@@ -173,7 +173,7 @@ mod tests {
 
     type Fields = Vec<(String, Vec<u8>, bool)>;
 
-    fn map(fields: &Fields) -> HeaderMap {
+    fn header_map(fields: &Fields) -> HeaderMap {
         let mut map = HeaderMap::new();
         for (name, value, is_sensitive) in fields {
             let mut value = HeaderValue::from_bytes(value).unwrap();
@@ -183,7 +183,7 @@ mod tests {
         map
     }
 
-    fn list(map: &HeaderMap) -> Vec<(&str, &[u8], bool)> {
+    fn field_list(map: &HeaderMap) -> Vec<(&str, &[u8], bool)> {
         let fields = map.iter();
         fields
             .map(|(name, value)| (name.as_str(), value.as_bytes(), value.is_sensitive()))
@@ -214,9 +214,9 @@ mod tests {
         parts.prop_map(|(status, headers, data, trailers)| {
             write(
                 status,
-                &map(&headers),
+                &header_map(&headers),
                 &data,
-                trailers.as_ref().map(map).as_ref(),
+                trailers.as_ref().map(header_map).as_ref(),
             )
         })
     }
@@ -229,13 +229,16 @@ mod tests {
             data in vec(any::<u8>(), 0..200),
             trailers in proptest::option::of(fields()),
         ) {
-            let (headers, trailers) = (map(&headers), trailers.as_ref().map(map));
+            let (headers, trailers) = (header_map(&headers), trailers.as_ref().map(header_map));
             let record = write(status, &headers, &data, trailers.as_ref());
             let read = Record::read(record).unwrap();
             prop_assert_eq!(read.status.as_u16(), status);
-            prop_assert_eq!(list(&read.headers), list(&headers));
+            prop_assert_eq!(field_list(&read.headers), field_list(&headers));
             prop_assert_eq!(&read.data[..], &data[..]);
-            prop_assert_eq!(read.trailers.as_ref().map(list), trailers.as_ref().map(list));
+            prop_assert_eq!(
+                read.trailers.as_ref().map(field_list),
+                trailers.as_ref().map(field_list)
+            );
         }
 
         #[test]
@@ -284,7 +287,7 @@ mod tests {
         let read = Record::read(write(201, &headers, &data, Some(&trailers))).unwrap();
         assert!(read.headers.get_all("link").iter().eq(["<1>", "<2>"]));
         assert_eq!(read.headers["x-raw"].as_bytes(), b"\xff\xfe a");
-        assert_eq!(list(&read.headers), list(&headers));
+        assert_eq!(field_list(&read.headers), field_list(&headers));
         assert_eq!(read.data, data);
         assert_eq!(read.trailers.unwrap(), trailers);
     }

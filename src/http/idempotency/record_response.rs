@@ -129,7 +129,7 @@ impl<P> RecordResponse<P> {
         B: Body<Data = Bytes> + Unpin,
     {
         let (response, progress) = self.recorder.read(response).await;
-        let stored = match self.recorder.keep(&response, progress) {
+        let stored = match self.recorder.disposition_of(&response, progress) {
             Disposition::Keep(record) => Stored::Record(record),
             Disposition::Tombstone(reason) => Stored::Tombstone(reason),
             // The body has failed.
@@ -226,7 +226,8 @@ where
             }
             _ => None,
         };
-        let disposition = disposition.unwrap_or_else(|| self.recorder.keep(&response, progress));
+        let disposition =
+            disposition.unwrap_or_else(|| self.recorder.disposition_of(&response, progress));
         (Ok(response), disposition)
     }
 

@@ -157,7 +157,7 @@ impl Recorder {
     }
 
     /// Returns the record of a response, or the reason why it is not stored.
-    pub(crate) fn keep<B: Body>(
+    pub(crate) fn disposition_of<B: Body>(
         &self,
         response: &Response<ReadBody<B>>,
         progress: ReadProgress,

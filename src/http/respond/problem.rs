@@ -230,7 +230,7 @@ mod tests {
         Rejection::new(kind, Executed::No, name.into())
     }
 
-    fn read(problem: Problem<'_>) -> (Option<String>, Value) {
+    fn render(problem: Problem<'_>) -> (Option<String>, Value) {
         let response: Response<Bytes> = problem.into_response();
         assert_eq!(response.headers()[CONTENT_TYPE], "application/problem+json");
         let retry_after = response.headers().get(RETRY_AFTER);
@@ -241,9 +241,9 @@ mod tests {
         )
     }
 
-    fn after(wait: Duration) -> (Option<String>, Value) {
+    fn render_with_retry_after(wait: Duration) -> (Option<String>, Value) {
         let rejection = rejection(Kind::CircuitOpen, "db").with_retry_after(wait);
-        let (header, json) = read(Problem::of(
+        let (header, json) = render(Problem::of(
             &rejection,
             StatusCode::SERVICE_UNAVAILABLE,
             false,
@@ -256,7 +256,7 @@ mod tests {
         let rejection = rejection(Kind::BulkheadFull, "ledger-primary")
             .with_retry_after(Duration::from_millis(1500))
             .with_source(std::sync::Arc::new(std::fmt::Error));
-        let (header, json) = read(Problem::of(
+        let (header, json) = render(Problem::of(
             &rejection,
             StatusCode::TOO_MANY_REQUESTS,
             false,
@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn unexpected_error_reveals_no_details() {
-        let (header, json) = read(Problem::unexpected());
+        let (header, json) = render(Problem::unexpected());
         assert_eq!(header, None);
         let expected =
             json!({"type": "about:blank", "title": "Internal Server Error", "status": 500});
@@ -284,15 +284,21 @@ mod tests {
 
     #[test]
     fn retry_after_is_rounded_up_and_omitted_below_one_second() {
-        assert_eq!(after(Duration::ZERO), (None, Value::Null));
-        assert_eq!(after(Duration::from_nanos(1)), (None, json!(1)));
+        assert_eq!(render_with_retry_after(Duration::ZERO), (None, Value::Null));
         assert_eq!(
-            after(Duration::from_secs(1)),
+            render_with_retry_after(Duration::from_nanos(1)),
+            (None, json!(1))
+        );
+        assert_eq!(
+            render_with_retry_after(Duration::from_secs(1)),
             (Some("1".into()), 1000.into())
         );
         let more = Duration::new(1, 1);
-        assert_eq!(after(more), (Some("2".into()), json!(1001)));
-        let (header, _) = after(Duration::MAX);
+        assert_eq!(
+            render_with_retry_after(more),
+            (Some("2".into()), json!(1001))
+        );
+        let (header, _) = render_with_retry_after(Duration::MAX);
         assert_eq!(header.unwrap(), u64::MAX.to_string());
     }
 
@@ -300,7 +306,7 @@ mod tests {
     fn layer_name_is_included_on_request_and_escaped() {
         let name = "a\"b\\c\n\u{0}\u{1f}\u{7f}é😀";
         let rejection = rejection(Kind::Timeout, name);
-        let (_, json) = read(Problem::of(&rejection, StatusCode::GATEWAY_TIMEOUT, true));
+        let (_, json) = render(Problem::of(&rejection, StatusCode::GATEWAY_TIMEOUT, true));
         assert_eq!(json["layer"], name);
     }
 
@@ -308,7 +314,7 @@ mod tests {
     fn status_without_a_phrase_still_has_a_title() {
         let rejection = rejection(Kind::Timeout, "x");
         let odd = StatusCode::from_u16(599).unwrap();
-        let (_, json) = read(Problem::of(&rejection, odd, false));
+        let (_, json) = render(Problem::of(&rejection, odd, false));
         assert_eq!(
             (&json["title"], &json["status"]),
             (&json!("Error"), &json!(599))
@@ -334,7 +340,7 @@ mod tests {
         for (kind, is_safe) in kinds {
             let rejection = rejection(kind, "keys");
             let problem = || Problem::of(&rejection, StatusCode::CONFLICT, false);
-            let (_, json) = read(problem());
+            let (_, json) = render(problem());
             assert_eq!(json.get("safe_new_key"), is_safe.map(Value::from).as_ref());
             assert_eq!(json["kind"], kind.label());
             let response: Response<Bytes> = problem().into_response();
@@ -353,12 +359,12 @@ mod tests {
         let rejection = rejection(Kind::KeyReused, "keys");
         let problem = || Problem::of(&rejection, StatusCode::UNPROCESSABLE_ENTITY, false);
         let base = Some("https://errors.example/\"a\"#");
-        let (_, json) = read(problem().type_base(base));
+        let (_, json) = render(problem().type_base(base));
         assert_eq!(json["type"], "https://errors.example/\"a\"#key_reused");
         assert_eq!(json["title"], "Key reused", "the title summarises the type");
-        let (_, json) = read(problem().type_base(None));
+        let (_, json) = render(problem().type_base(None));
         assert_eq!(json["type"], "about:blank");
-        let (_, json) = read(Problem::unexpected().type_base(base));
+        let (_, json) = render(Problem::unexpected().type_base(base));
         assert_eq!(json["type"], "about:blank");
     }
 
@@ -372,7 +378,7 @@ mod tests {
         ] {
             let rejection = rejection(Kind::BodyTooLarge, "keys");
             let status = StatusCode::from_u16(status).unwrap();
-            let (_, json) = read(Problem::of(&rejection, status, false));
+            let (_, json) = render(Problem::of(&rejection, status, false));
             assert_eq!(json["title"], title);
         }
     }

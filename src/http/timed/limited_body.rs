@@ -163,7 +163,7 @@ fn poll_open<B: Body>(
                 let rejection = ready!(limit_timer.as_mut().poll_expired(source, cx));
                 return Poll::Ready(Some(Err(BodyError::Expired(rejection))));
             };
-            limit_timer.as_mut().frame();
+            limit_timer.as_mut().record_frame();
             item
         }
     };
@@ -226,9 +226,9 @@ impl LimitTimer {
         }
     }
 
-    fn frame(self: Pin<&mut Self>) {
+    fn record_frame(self: Pin<&mut Self>) {
         let this = self.project();
-        this.state.frame();
+        this.state.record_frame();
         *this.frames_since_check = this.frames_since_check.saturating_add(1);
     }
 
@@ -288,6 +288,6 @@ impl LimitTimer {
         Rejection::new(by.kind(), Executed::Unknown, name)
             .message(by.message())
             .with_limit(details.limit, details.elapsed)
-            .silent(details.silent)
+            .with_silent_time(details.silent)
     }
 }
