@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 /// The receiver of a [`BodyReport`].
 pub(crate) trait BodyListener: Send + Sync {
     /// Records that the body of an attempt has failed, or else has ended with an error status.
-    fn correct(&self, attempt: (u32, u32), failed: bool);
+    fn correct_success(&self, attempt: (u32, u32), failed: bool);
 }
 
 /// An extension of a response whose headers were classified as a success. The first layer that
@@ -43,12 +43,12 @@ impl BodyReport {
 
     /// Reports that the body has failed.
     pub(crate) fn failure(&self) {
-        self.listener.correct(self.attempt, true);
+        self.listener.correct_success(self.attempt, true);
     }
 
     /// Reports trailers with an error that is not a failure, such as `NOT_FOUND`.
     pub(crate) fn error_status(&self) {
-        self.listener.correct(self.attempt, false);
+        self.listener.correct_success(self.attempt, false);
     }
 }
 

@@ -41,7 +41,7 @@ struct Due {
 impl Due {
     /// Combines this deadline with a `later` one. Keeps this instant, and the earlier of the two
     /// body deadlines.
-    fn before(self, later: Self) -> Self {
+    fn combine_with_later(self, later: Self) -> Self {
         if self.body_millis == 0 {
             return self;
         }
@@ -100,8 +100,8 @@ impl Deadline {
                 at: one.at,
                 body_millis: one.body_millis.min(two.body_millis),
             },
-            Ordering::Less => one.before(two),
-            Ordering::Greater => two.before(one),
+            Ordering::Less => one.combine_with_later(two),
+            Ordering::Greater => two.combine_with_later(one),
         };
         Self { due: Some(due) }
     }

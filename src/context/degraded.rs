@@ -8,7 +8,7 @@ use crate::value::Name;
 
 tokio::task_local! {
     /// The first [`Degraded`] that was reported inside the watched future.
-    static SEEN: Cell<Option<Degraded>>;
+    static FIRST_REPORTED: Cell<Option<Degraded>>;
 }
 
 /// Marks a response that came from a fallback, and holds the reason. A cache never stores such a
@@ -30,8 +30,8 @@ impl Degraded {
     /// Runs `future`, and also returns the mark of the first fallback that responded inside it.
     /// Tasks that `future` spawns are not watched.
     pub async fn watch<F: Future>(future: F) -> (F::Output, Option<Self>) {
-        let watched = async { (future.await, SEEN.with(Cell::take)) };
-        let (output, seen) = SEEN.scope(Cell::new(None), watched).await;
+        let watched = async { (future.await, FIRST_REPORTED.with(Cell::take)) };
+        let (output, seen) = FIRST_REPORTED.scope(Cell::new(None), watched).await;
         if let Some(mark) = &seen {
             mark.report();
         }
@@ -71,6 +71,7 @@ impl Degraded {
 
     /// Passes the mark to the [`watch`](Self::watch) around the current poll, if there is one.
     pub(crate) fn report(&self) {
-        let _ = SEEN.try_with(|seen| seen.set(seen.take().or_else(|| Some(self.clone()))));
+        let _ =
+            FIRST_REPORTED.try_with(|seen| seen.set(seen.take().or_else(|| Some(self.clone()))));
     }
 }

@@ -44,13 +44,13 @@ mod tests {
     use super::*;
     use crate::error::{Error, Executed, Kind};
 
-    fn open() -> Rejection {
+    fn circuit_open() -> Rejection {
         Rejection::new(Kind::CircuitOpen, Executed::No, "db".into())
     }
 
     #[test]
     fn boxed_rejection_is_found_and_keeps_its_source() {
-        let rejection = open().with_source(Arc::new(fmt::Error));
+        let rejection = circuit_open().with_source(Arc::new(fmt::Error));
         let boxed = BoxError::from(Error::<io::Error>::Rejected(rejection));
         assert_eq!(boxed_rejection(&boxed).unwrap().kind(), Kind::CircuitOpen);
         assert!(boxed.source().unwrap().is::<fmt::Error>());
@@ -58,8 +58,8 @@ mod tests {
 
     #[test]
     fn rejection_inside_another_error_is_not_found() {
-        let of_handler = Error::Inner(Error::<io::Error>::Rejected(open()));
-        let as_source = open().with_source(Arc::new(open()));
+        let of_handler = Error::Inner(Error::<io::Error>::Rejected(circuit_open()));
+        let as_source = circuit_open().with_source(Arc::new(circuit_open()));
         let errors: [BoxError; 3] = [
             of_handler.into(),
             Error::Inner(as_source).into(),

@@ -103,7 +103,7 @@ impl Rejection {
 
     /// Sets for how long no data had arrived when the limit expired.
     #[must_use]
-    pub(crate) fn silent(mut self, silent: Duration) -> Self {
+    pub(crate) fn with_silent_time(mut self, silent: Duration) -> Self {
         self.silent = u32::try_from(silent.as_millis()).unwrap_or(u32::MAX);
         self
     }
@@ -156,7 +156,7 @@ impl Rejection {
 impl Rejection {
     /// Attaches the copy that outer layers read; see [`Forwarded`]. Called when a `CallError` is
     /// created.
-    pub(crate) fn of_call(self) -> Self {
+    pub(crate) fn with_forwarded_copy(self) -> Self {
         let mut forwarded = self.clone().may_have_run();
         forwarded.is_forwarded = true;
         self.with_source(Arc::new(Forwarded(forwarded)))
@@ -283,12 +283,12 @@ mod tests {
         let second = Duration::from_secs(1);
         let late = Rejection::new(Kind::Timeout, Executed::Unknown, "db".into())
             .with_limit(second, 2 * second)
-            .silent(Duration::from_micros(1_500_999));
+            .with_silent_time(Duration::from_micros(1_500_999));
         assert_eq!(
             late.to_string(),
             "db: the call took too long (2s of 1s); no data for the last 1.5s"
         );
-        let longest = late.silent(Duration::MAX).to_string();
+        let longest = late.with_silent_time(Duration::MAX).to_string();
         assert!(longest.ends_with("last 4294967.295s"), "{longest}");
     }
 }

@@ -92,7 +92,7 @@ enum WaitingFor<C> {
 impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> Admission<S, Req, C> {
     /// Calls `inner` if it is ready now. Otherwise the call waits for it until the deadline.
     #[inline]
-    pub(crate) fn now(inner: &mut S, request: Req, deadline: Deadline, mut guard: C) -> Self
+    pub(crate) fn call_now(inner: &mut S, request: Req, deadline: Deadline, mut guard: C) -> Self
     where
         S: Clone,
     {
@@ -123,7 +123,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> Admission<S, Re
 
     /// Waits for `permit`, and then for `inner`. `permit` must complete by the deadline.
     #[inline]
-    pub(crate) fn later(
+    pub(crate) fn after_permit(
         inner: S,
         request: Req,
         started: Instant,

@@ -56,14 +56,14 @@ fn settings(config: &dyn Debug) -> Vec<Setting> {
         }
     }
     for setting in &mut settings {
-        setting.value = plain(&setting.value);
+        setting.value = readable_value(&setting.value);
     }
     settings
 }
 
 /// Makes the `{:#?}` text of a value readable on one line. Removes trailing commas and `Some`, and
 /// writes `None` and `Duration::MAX` as words.
-fn plain(value: &str) -> String {
+fn readable_value(value: &str) -> String {
     let value = value
         .trim_end_matches(',')
         .replace("( ", "(")

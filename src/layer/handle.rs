@@ -76,7 +76,7 @@ pub(crate) trait LayerControl {
 
     /// Returns the settings, if the stacks of many keys can share one copy of them. Only an
     /// optimisation.
-    fn shareable(&self) -> Option<&Settings<Self::Config>> {
+    fn shareable_settings(&self) -> Option<&Settings<Self::Config>> {
         None
     }
 }
@@ -138,7 +138,7 @@ impl<T: SettingsOnly> LayerControl for T {
         SettingsOnly::prefetch(self);
     }
 
-    fn shareable(&self) -> Option<&Settings<T::Config>> {
+    fn shareable_settings(&self) -> Option<&Settings<T::Config>> {
         Some(self.settings())
     }
 }

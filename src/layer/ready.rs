@@ -51,16 +51,16 @@ where
     match polled {
         Poll::Ready(Ok(())) => Ok(()),
         Poll::Ready(Err(error)) => {
-            drop(replace(service));
+            drop(take_polled_instance(service));
             Err(NotReady::Failed(error))
         }
-        Poll::Pending => Err(NotReady::Pending(replace(service))),
+        Poll::Pending => Err(NotReady::Pending(take_polled_instance(service))),
     }
 }
 
 /// Replaces `service` by a clone, and returns the instance that was polled.
 #[cold]
-fn replace<S: Clone>(service: &mut S) -> S {
+fn take_polled_instance<S: Clone>(service: &mut S) -> S {
     let fresh = service.clone();
     mem::replace(service, fresh)
 }

@@ -42,7 +42,7 @@ impl LayerStats {
         self
     }
 
-    pub(crate) const fn has_calls(mut self, has_calls: bool) -> Self {
+    pub(crate) const fn with_has_calls(mut self, has_calls: bool) -> Self {
         self.has_calls = has_calls;
         self
     }

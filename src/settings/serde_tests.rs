@@ -19,7 +19,7 @@ struct Optional {
     count: Option<NonZeroU32>,
 }
 
-fn wait(form: Value) -> Result<Duration, String> {
+fn deserialize_wait(form: Value) -> Result<Duration, String> {
     let read = serde_json::from_value::<Wait>(form);
     read.map(|wait| wait.0).map_err(|error| error.to_string())
 }
@@ -39,27 +39,27 @@ fn durations_are_read_in_all_supported_forms() {
         (json!({ "secs": 1, "nanos": 500_000_000 }), 1500),
         (json!([2, 0]), 2000),
     ] {
-        let read = wait(form.clone());
+        let read = deserialize_wait(form.clone());
         assert_eq!(read, Ok(Duration::from_millis(milliseconds)), "{form}");
     }
-    assert_eq!(wait(json!("never")), Ok(Duration::MAX));
-    assert_eq!(wait(json!("Never ")), Ok(Duration::MAX));
+    assert_eq!(deserialize_wait(json!("never")), Ok(Duration::MAX));
+    assert_eq!(deserialize_wait(json!("Never ")), Ok(Duration::MAX));
 }
 
 #[test]
 fn sum_beyond_the_longest_duration_is_an_error() {
     for more in [" 1000ms", "500ms500ms", " 0.5s 500000µs", " 1s"] {
-        assert!(wait(json!(format!("{}s{more}", u64::MAX))).is_err());
+        assert!(deserialize_wait(json!(format!("{}s{more}", u64::MAX))).is_err());
     }
 }
 
 #[test]
 fn ambiguous_unit_capital_m_is_rejected() {
     for form in ["5M", "5 M", "1H30M"] {
-        let error = wait(json!(form)).unwrap_err();
+        let error = deserialize_wait(json!(form)).unwrap_err();
         assert!(error.contains("`M` can mean both"), "{form}: {error}");
     }
-    assert_eq!(wait(json!("5m")), Ok(Duration::from_secs(300)));
+    assert_eq!(deserialize_wait(json!("5m")), Ok(Duration::from_secs(300)));
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn invalid_duration_error_shows_the_expected_form() {
         json!("-1s"),
         json!(null),
     ] {
-        let error = wait(form.clone()).unwrap_err();
+        let error = deserialize_wait(form.clone()).unwrap_err();
         assert!(
             error.contains("expected a duration such as \"250ms\""),
             "{form}: {error}"
@@ -86,7 +86,7 @@ fn durations_round_trip() {
     for duration in [Duration::ZERO, Duration::from_nanos(1), odd, Duration::MAX] {
         let written = serde_json::to_value(Wait(duration)).unwrap();
         assert!(written.is_string(), "{written}");
-        assert_eq!(wait(written), Ok(duration));
+        assert_eq!(deserialize_wait(written), Ok(duration));
     }
 }
 

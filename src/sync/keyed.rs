@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[expect(clippy::unnecessary_wraps, reason = "the form that `get` needs")]
-    fn some() -> Option<State> {
+    fn new_state() -> Option<State> {
         Some(State::default())
     }
 
@@ -196,14 +196,14 @@ mod tests {
         Keyed::new(capacity, State::default())
     }
 
-    fn has(keyed: &Keyed<State>, key: &str) -> bool {
+    fn contains_key(keyed: &Keyed<State>, key: &str) -> bool {
         keyed.all().iter().any(|(known, _)| **known == *key)
     }
 
     #[tokio::test(start_paused = true)]
     async fn known_key_keeps_its_value() {
         let keyed = keyed(2);
-        let first = keyed.get("a", some).unwrap();
+        let first = keyed.get("a", new_state).unwrap();
         let again = keyed.get("a", || unreachable!("the key is known")).unwrap();
         assert!(Arc::ptr_eq(&first, &again));
     }
@@ -211,28 +211,32 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn flood_of_keys_drops_no_recent_value() {
         let keyed = keyed(2);
-        keyed.get("a", some).unwrap();
-        keyed.get("b", some).unwrap();
+        keyed.get("a", new_state).unwrap();
+        keyed.get("b", new_state).unwrap();
         for key in 0..1000 {
-            assert!(keyed.get(&key.to_string(), some).is_none());
+            assert!(keyed.get(&key.to_string(), new_state).is_none());
         }
-        assert!(has(&keyed, "a") && has(&keyed, "b"));
+        assert!(contains_key(&keyed, "a") && contains_key(&keyed, "b"));
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_idle_values_are_evicted() {
         let keyed = keyed(3);
-        let held = keyed.get("held", some).unwrap();
-        let busy = keyed.get("busy", some).unwrap();
+        let held = keyed.get("held", new_state).unwrap();
+        let busy = keyed.get("busy", new_state).unwrap();
         busy.is_busy.store(true, Ordering::Relaxed);
         drop(busy);
-        keyed.get("idle", some).unwrap();
+        keyed.get("idle", new_state).unwrap();
         tokio::time::advance(State::IDLE_AFTER).await;
-        assert!(keyed.get("new", some).is_some());
-        assert!(has(&keyed, "held") && has(&keyed, "busy") && !has(&keyed, "idle"));
-        assert!(keyed.get("newer", some).is_none());
+        assert!(keyed.get("new", new_state).is_some());
+        assert!(
+            contains_key(&keyed, "held")
+                && contains_key(&keyed, "busy")
+                && !contains_key(&keyed, "idle")
+        );
+        assert!(keyed.get("newer", new_state).is_none());
         drop(held);
-        assert!(keyed.get("newer", some).is_some());
+        assert!(keyed.get("newer", new_state).is_some());
     }
 
     #[test]
@@ -255,6 +259,6 @@ mod tests {
 
     #[test]
     fn without_capacity_all_keys_share_one_value() {
-        assert!(keyed(0).get("a", some).is_none());
+        assert!(keyed(0).get("a", new_state).is_none());
     }
 }

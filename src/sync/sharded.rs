@@ -33,7 +33,7 @@ impl<T> Sharded<T> {
     /// Returns the shard of the current thread. It never changes, but threads may share a shard.
     #[inline]
     pub(crate) fn mine(&self) -> &T {
-        &own(&self.shards).0
+        &current_thread_shard(&self.shards).0
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
@@ -54,16 +54,16 @@ thread_local! {
 /// lock or a reference count anyway, and each further shard costs 3 KB for each key.
 #[inline]
 pub(crate) fn unsharded<T>(make: impl FnOnce() -> T) -> T {
-    struct Restore(bool);
+    struct RestoreUnsharded(bool);
 
-    impl Drop for Restore {
+    impl Drop for RestoreUnsharded {
         #[inline]
         fn drop(&mut self) {
             IS_UNSHARDED.set(self.0);
         }
     }
 
-    let _restore = Restore(IS_UNSHARDED.replace(true));
+    let _restore = RestoreUnsharded(IS_UNSHARDED.replace(true));
     make()
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn is_unsharded() -> bool {
     IS_UNSHARDED.get()
 }
 
-fn shards() -> usize {
+fn shard_count() -> usize {
     if is_unsharded() {
         return 1;
     }
@@ -82,7 +82,7 @@ fn shards() -> usize {
 
 /// Creates the shards and repeats them to fill the array. Also returns how many are distinct.
 fn fill_shards<P: Clone>(make: impl FnMut() -> P) -> ([P; SHARDS_MAX], usize) {
-    let distinct: Vec<_> = std::iter::repeat_with(make).take(shards()).collect();
+    let distinct: Vec<_> = std::iter::repeat_with(make).take(shard_count()).collect();
     let mask = distinct.len().saturating_sub(1);
     #[expect(
         clippy::indexing_slicing,
@@ -94,7 +94,7 @@ fn fill_shards<P: Clone>(make: impl FnMut() -> P) -> ([P; SHARDS_MAX], usize) {
 
 /// Returns the element of the current thread.
 #[inline]
-fn own<P>(shards: &[P; SHARDS_MAX]) -> &P {
+fn current_thread_shard<P>(shards: &[P; SHARDS_MAX]) -> &P {
     #[expect(clippy::indexing_slicing, reason = "the remainder is below the length")]
     &shards[threads::thread_index() % SHARDS_MAX]
 }
@@ -129,7 +129,7 @@ impl<T> ShardedArc<T> {
     /// Loads the memory that [`hold`](Self::hold) uses into the processor's cache, and returns the
     /// value.
     pub(crate) fn prefetch(&self) -> &T {
-        let shard = own(&self.0.shards);
+        let shard = current_thread_shard(&self.0.shards);
         black_box((Arc::strong_count(&shard.0), &**shard));
         self
     }
@@ -137,7 +137,7 @@ impl<T> ShardedArc<T> {
     /// Returns an owned reference that uses the count of the current thread.
     #[inline]
     pub(crate) fn hold(&self) -> ShardedRef<T> {
-        own(&self.0.shards).clone()
+        current_thread_shard(&self.0.shards).clone()
     }
 }
 
@@ -298,7 +298,7 @@ mod tests {
                 .map(|each| each.join().unwrap())
                 .collect()
         });
-        assert!(counts.len() > 1 || shards() == 1, "{counts:?}");
+        assert!(counts.len() > 1 || shard_count() == 1, "{counts:?}");
         assert!(counts.iter().all(|count| count % 128 == 0), "{counts:?}");
     }
 }

@@ -304,7 +304,7 @@ mod tests {
     }
 
     /// Makes a series look idle for `millis`.
-    async fn idle<T>(series: &Series<T>, millis: f64) {
+    async fn make_idle<T>(series: &Series<T>, millis: f64) {
         series.used_millis.set(series.used_millis.get() - millis);
         tokio::time::advance(Duration::from_secs(1)).await;
         time::now();
@@ -322,8 +322,8 @@ mod tests {
         same.increment(1.0);
         recorder.0.lock().unwrap().clear();
 
-        idle(&calls.0, 60_000.0).await;
-        idle(&held.series, 60_000.0).await;
+        make_idle(&calls.0, 60_000.0).await;
+        make_idle(&held.series, 60_000.0).await;
         calls.increment(1);
         let returned = [
             ("calls".to_owned(), 1),
@@ -354,9 +354,9 @@ mod tests {
         let took = labels().histogram("took", "");
         for round in 1..=3 {
             while exporter.render().contains("name=") {}
-            idle(&calls.0, 60_000.0).await;
-            idle(&held.series, 60_000.0).await;
-            idle(&took.0, 60_000.0).await;
+            make_idle(&calls.0, 60_000.0).await;
+            make_idle(&held.series, 60_000.0).await;
+            make_idle(&took.0, 60_000.0).await;
             for _ in 0..2 {
                 calls.increment(1);
                 held.increment(1.0);
@@ -375,10 +375,10 @@ mod tests {
         let first = DeletingRecorder::default();
         time::now();
         let calls = metrics::with_local_recorder(&first, || labels().counter("calls", ""));
-        idle(&calls.0, 60_000.0).await;
+        make_idle(&calls.0, 60_000.0).await;
         calls.increment(1);
         let other = DeletingRecorder::default();
-        idle(&calls.0, 60_000.0).await;
+        make_idle(&calls.0, 60_000.0).await;
         metrics::with_local_recorder(&other, || calls.increment(1));
         assert_eq!(first.values(), [("calls".to_owned(), 2)]);
         assert_eq!(other.values(), []);
@@ -433,7 +433,7 @@ mod tests {
         recorder.0.lock().unwrap().values().for_each(|series| {
             series.store(0, Ordering::Relaxed);
         });
-        idle(&held.series, 0.0).await;
+        make_idle(&held.series, 0.0).await;
         held.decrement(1.0);
         assert_eq!(
             recorder.values(),

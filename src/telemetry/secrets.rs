@@ -13,17 +13,17 @@ pub(crate) enum Paths {
 pub(crate) fn without_url_secrets(text: &str, paths: Paths) -> String {
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let mut segments = text.split("://");
-    let mut public = words(segments.next().unwrap_or_default().split(' '));
+    let mut public = redact_words(segments.next().unwrap_or_default().split(' '));
     for segment in segments {
         // A URL inside a query or a password is a part of that secret.
         let is_inside_secret = public.ends_with('…');
         let segment: Vec<_> = segment.split(' ').collect();
-        let (url, length) = url(&segment, is_inside_secret, paths);
+        let (url, length) = redact_url(&segment, is_inside_secret, paths);
         if !is_inside_secret {
             public = public + "://" + &url;
         }
         if let Some(rest @ [_, ..]) = segment.get(length..) {
-            public = public + " " + &words(rest.iter().copied());
+            public = public + " " + &redact_words(rest.iter().copied());
         }
     }
     public
@@ -31,7 +31,7 @@ pub(crate) fn without_url_secrets(text: &str, paths: Paths) -> String {
 
 /// Returns the part of a URL that is safe to show, and the number of words that the URL spans.
 /// `words` starts after the URL's scheme.
-fn url(words: &[&str], is_inside_secret: bool, paths: Paths) -> (String, usize) {
+fn redact_url(words: &[&str], is_inside_secret: bool, paths: Paths) -> (String, usize) {
     let first = words.first().copied().unwrap_or_default();
     let (user, host) = first.rsplit_once('@').unwrap_or(("", first));
     let has_query = |text: &str| text.contains(['?', '#']);
@@ -85,7 +85,7 @@ fn is_cut_password(url: &str) -> bool {
 }
 
 /// Removes `user:password@`, `user/password@` and queries from words without a scheme.
-fn words<'a>(words: impl Iterator<Item = &'a str>) -> String {
+fn redact_words<'a>(words: impl Iterator<Item = &'a str>) -> String {
     let public = |word: &str| {
         let (word, query) = match word.split_once('?') {
             Some((_, query)) if query.contains('=') && query.contains('@') => {
@@ -158,7 +158,7 @@ fn ends_in_query(text: &str) -> bool {
 /// Returns true if `next` starts with the secret value of the field `name`.
 fn introduces_secret(name: &str, marks: &str, next: &str) -> bool {
     const PASSWORDS: [&str; 5] = ["password", "passwd", "pwd", "passphrase", "secret"];
-    const FIELDS: [&str; 12] = [
+    const SECRET_FIELDS: [&str; 12] = [
         "pass",
         "token",
         "apikey",
@@ -175,7 +175,7 @@ fn introduces_secret(name: &str, marks: &str, next: &str) -> bool {
     let is_option = name.starts_with("--");
     let name = name.replace(['_', '-'], "").to_ascii_lowercase();
     let is_one_of = |ends: &[&str]| ends.iter().any(|end| name.ends_with(end));
-    let is_field = is_one_of(&PASSWORDS) || is_one_of(&FIELDS);
+    let is_field = is_one_of(&PASSWORDS) || is_one_of(&SECRET_FIELDS);
     let word = next.split(' ').next().unwrap_or_default();
     let is_prose = marks == " " && word.chars().all(|it| it.is_lowercase() || it == ':');
     let separator = marks.trim_start_matches([' ', '"', '\'', '\\']);

@@ -13,7 +13,7 @@ pub(crate) use timer::{Timer, sleep_until};
 pub(crate) use tokio::time::Instant;
 
 /// The precision of [`recent_millis`].
-const RECENT: Duration = Duration::from_millis(16);
+const RECENT_PRECISION: Duration = Duration::from_millis(16);
 
 thread_local! {
     static RECENT_MILLIS: Cell<f64> = const { Cell::new(0.0) };
@@ -37,7 +37,7 @@ fn update_recent(now: Instant) {
     let start = START.get_or_init(|| now);
     let elapsed = now.saturating_duration_since(*start);
     RECENT_MILLIS.set(elapsed.as_secs_f64() * 1000.0);
-    NEXT_RECENT.set(after(now, RECENT));
+    NEXT_RECENT.set(after(now, RECENT_PRECISION));
 }
 
 /// Returns the milliseconds since the first call of [`now`], as of this thread's last call of it.

@@ -7,7 +7,7 @@ use tokio::runtime::Handle;
 thread_local! {
     /// True once a runtime was found on this thread. `Handle::try_current` changes a reference
     /// count that all threads share.
-    static SEEN: Cell<bool> = const { Cell::new(false) };
+    static HAS_RUNTIME: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Checks that there is a runtime, before a timer is made.
@@ -15,10 +15,10 @@ thread_local! {
 /// # Panics
 /// If there is none.
 #[inline]
-pub(crate) fn needed_by(layer: &'static str) {
-    if SEEN.try_with(Cell::get) != Ok(true) {
+pub(crate) fn assert_present_for(layer: &'static str) {
+    if HAS_RUNTIME.try_with(Cell::get) != Ok(true) {
         drop(current(layer));
-        SEEN.set(true);
+        HAS_RUNTIME.set(true);
     }
 }
 

@@ -96,6 +96,6 @@ pub(crate) async fn sleep_until(layer: &'static str, at: Instant) {
 
 #[inline]
 fn sleep(layer: &'static str, at: Instant) -> Sleep {
-    runtime::needed_by(layer);
+    runtime::assert_present_for(layer);
     tokio::time::sleep_until(at)
 }

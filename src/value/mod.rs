@@ -17,7 +17,7 @@ pub use config_error::ConfigError;
 pub(crate) use config_error::current_name;
 pub use name::Name;
 #[cfg(any(feature = "balance", feature = "stack-file"))]
-pub(crate) use name::spelling;
+pub(crate) use name::normalize_name;
 pub(crate) use quantile::Quantiles;
 pub use rate::Rate;
 pub use ratio::Ratio;

@@ -143,7 +143,7 @@ impl fmt::Debug for Name {
 
 /// Normalizes a name: lower case, with one `_` between words in place of any other characters.
 #[cfg(any(feature = "balance", feature = "stack-file"))]
-pub(crate) fn spelling(name: &str) -> String {
+pub(crate) fn normalize_name(name: &str) -> String {
     let words = name.split(|letter: char| !letter.is_alphanumeric());
     let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
     words.join("_").to_lowercase()

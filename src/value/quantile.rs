@@ -60,7 +60,7 @@ impl Quantiles {
     /// Returns an upper quantile: at most `share` of the recorded durations are this long or
     /// longer. Returns `None` if nothing was recorded, or if the quantile is too long for the
     /// histogram.
-    pub(crate) fn reached_by(&self, share: Ratio) -> Option<Duration> {
+    pub(crate) fn upper_quantile(&self, share: Ratio) -> Option<Duration> {
         let allowed = share.of(self.count());
         let mut longer = 0_u64;
         let bucket = self.buckets.iter().rposition(|&[current, previous]| {
@@ -102,7 +102,9 @@ mod tests {
             all.sort_unstable();
             for percent in [0, 1, 5, 50, 99] {
                 let exact = all[999 - 10 * usize::from(percent)];
-                let found = quantiles.reached_by(Ratio::hundredths(percent)).unwrap();
+                let found = quantiles
+                    .upper_quantile(Ratio::hundredths(percent))
+                    .unwrap();
                 let is_near = exact < found && found <= exact * 17 / 16 + MICRO;
                 assert!(is_near, "seed {seed}: {found:?} for {exact:?}");
             }
@@ -114,9 +116,9 @@ mod tests {
         let mut quantiles = Quantiles::new();
         quantiles.record(Duration::ZERO);
         quantiles.rotate();
-        assert_eq!(quantiles.reached_by(Ratio::ZERO), Some(MICRO));
+        assert_eq!(quantiles.upper_quantile(Ratio::ZERO), Some(MICRO));
         quantiles.rotate();
-        assert_eq!(quantiles.reached_by(Ratio::ZERO), None);
+        assert_eq!(quantiles.upper_quantile(Ratio::ZERO), None);
     }
 
     #[test]
@@ -124,6 +126,6 @@ mod tests {
         let mut quantiles = Quantiles::new();
         quantiles.record(Duration::MAX);
         assert_eq!(quantiles.count(), 1);
-        assert_eq!(quantiles.reached_by(Ratio::ZERO), None);
+        assert_eq!(quantiles.upper_quantile(Ratio::ZERO), None);
     }
 }

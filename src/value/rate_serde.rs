@@ -21,7 +21,7 @@ struct Table {
     burst: Option<u32>,
 }
 
-fn table<'de, D: Deserializer<'de>>(from: D) -> Result<Rate, D::Error> {
+fn deserialize_table<'de, D: Deserializer<'de>>(from: D) -> Result<Rate, D::Error> {
     let table = Table::deserialize(from)?;
     let rate = Rate::new(table.count, table.period);
     Ok(table.burst.map_or(rate, |burst| rate.burst(burst)))
@@ -30,9 +30,9 @@ fn table<'de, D: Deserializer<'de>>(from: D) -> Result<Rate, D::Error> {
 impl<'de> Deserialize<'de> for Rate {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         if from.is_human_readable() {
-            from.deserialize_any(One)
+            from.deserialize_any(RateVisitor)
         } else {
-            table(from)
+            deserialize_table(from)
         }
     }
 }
@@ -41,16 +41,16 @@ impl Rate {
     /// Reads a list of rates, or a single one.
     pub(crate) fn list<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Self>, D::Error> {
         if from.is_human_readable() {
-            from.deserialize_any(OneOrMore)
+            from.deserialize_any(RateListVisitor)
         } else {
             Vec::deserialize(from)
         }
     }
 }
 
-struct One;
+struct RateVisitor;
 
-impl<'de> Visitor<'de> for One {
+impl<'de> Visitor<'de> for RateVisitor {
     type Value = Rate;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -69,31 +69,31 @@ impl<'de> Visitor<'de> for One {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Rate, A::Error> {
-        table(MapAccessDeserializer::new(map))
+        deserialize_table(MapAccessDeserializer::new(map))
     }
 
     /// `[100, "1m"]`, which serde reads as well.
     fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Rate, A::Error> {
-        table(SeqAccessDeserializer::new(list))
+        deserialize_table(SeqAccessDeserializer::new(list))
     }
 }
 
-struct OneOrMore;
+struct RateListVisitor;
 
-impl<'de> Visitor<'de> for OneOrMore {
+impl<'de> Visitor<'de> for RateListVisitor {
     type Value = Vec<Rate>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        One.expecting(f)?;
+        RateVisitor.expecting(f)?;
         f.write_str(", or a list of them")
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Vec<Rate>, E> {
-        Ok(vec![One.visit_str(text)?])
+        Ok(vec![RateVisitor.visit_str(text)?])
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Vec<Rate>, A::Error> {
-        Ok(vec![One.visit_map(map)?])
+        Ok(vec![RateVisitor.visit_map(map)?])
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<Vec<Rate>, A::Error> {

@@ -18,9 +18,9 @@ const FLAGS: Field = Field::known("x-b3-flags");
 /// Ids can come without a sampling decision, which leaves the decision to the receiver. A decision
 /// can come without ids.
 pub(crate) fn read_b3<C: Carrier>(carrier: &C) -> Extracted {
-    let read = match only(carrier, SINGLE) {
-        Ok(Some(value)) => single(value),
-        Ok(None) => multiple(carrier),
+    let read = match only_value(carrier, SINGLE) {
+        Ok(Some(value)) => parse_single_header(value),
+        Ok(None) => read_multiple_headers(carrier),
         Err(Malformed) => Err(Malformed),
     };
     read.unwrap_or_else(|Malformed| Extracted::none(ParentFound::Malformed))
@@ -37,7 +37,7 @@ pub(crate) fn remove_b3<C: Carrier>(carrier: &mut C) {
 struct Malformed;
 
 /// Returns the value of a field that may occur only once.
-fn only<C: Carrier>(carrier: &C, field: Field) -> Result<Option<&[u8]>, Malformed> {
+fn only_value<C: Carrier>(carrier: &C, field: Field) -> Result<Option<&[u8]>, Malformed> {
     let mut values = carrier.get_all(field);
     match (values.next(), values.next()) {
         (value, None) => Ok(value.map(trim)),
@@ -47,13 +47,13 @@ fn only<C: Carrier>(carrier: &C, field: Field) -> Result<Option<&[u8]>, Malforme
 
 /// Parses `{trace id}-{span id}`, optionally followed by `-{decision}` and `-{parent span id}`, or
 /// a decision alone.
-fn single(value: &[u8]) -> Result<Extracted, Malformed> {
+fn parse_single_header(value: &[u8]) -> Result<Extracted, Malformed> {
     let mut parts = value.split(|byte| *byte == b'-');
     let first = parts.next().unwrap_or_default();
     let Some(span) = parts.next() else {
-        return Ok(without_ids(decision(first)?));
+        return Ok(without_ids(parse_sampling_decision(first)?));
     };
-    let sampled = parts.next().map(decision).transpose()?;
+    let sampled = parts.next().map(parse_sampling_decision).transpose()?;
     if let Some(parent) = parts.next() {
         span_id(parent)?;
     }
@@ -63,14 +63,17 @@ fn single(value: &[u8]) -> Result<Extracted, Malformed> {
     with_ids(first, span, sampled)
 }
 
-fn multiple<C: Carrier>(carrier: &C) -> Result<Extracted, Malformed> {
-    let sampled = match (only(carrier, FLAGS)?, only(carrier, SAMPLED)?) {
+fn read_multiple_headers<C: Carrier>(carrier: &C) -> Result<Extracted, Malformed> {
+    let sampled = match (only_value(carrier, FLAGS)?, only_value(carrier, SAMPLED)?) {
         // Debug implies sampled.
         (Some(b"1"), _) => Some(true),
-        (_, Some(value)) => Some(decision(value)?),
+        (_, Some(value)) => Some(parse_sampling_decision(value)?),
         (_, None) => None,
     };
-    match (only(carrier, TRACE_ID)?, only(carrier, SPAN_ID)?) {
+    match (
+        only_value(carrier, TRACE_ID)?,
+        only_value(carrier, SPAN_ID)?,
+    ) {
         (Some(trace), Some(span)) => with_ids(trace, span, sampled),
         (None, None) => Ok(sampled.map_or(Extracted::none(ParentFound::Missing), without_ids)),
         _ => Err(Malformed),
@@ -96,7 +99,7 @@ fn without_ids(sampled: bool) -> Extracted {
 }
 
 /// Parses a sampling decision. `d` means debug. Older senders write `true` and `false`.
-fn decision(value: &[u8]) -> Result<bool, Malformed> {
+fn parse_sampling_decision(value: &[u8]) -> Result<bool, Malformed> {
     match value {
         b"1" | b"d" | b"true" => Ok(true),
         b"0" | b"false" => Ok(false),

@@ -277,7 +277,7 @@ fn decode(value: &str) -> Cow<'_, str> {
     let mut rest = value.as_bytes();
     while let [byte, after @ ..] = rest {
         let escaped = after.split_first_chunk().filter(|_| *byte == b'%');
-        let escaped = escaped.and_then(|(digits, after)| Some((octet(*digits)?, after)));
+        let escaped = escaped.and_then(|(digits, after)| Some((decode_hex_pair(*digits)?, after)));
         let (octet, after) = escaped.unwrap_or((*byte, after));
         octets.push(octet);
         rest = after;
@@ -286,7 +286,7 @@ fn decode(value: &str) -> Cow<'_, str> {
 }
 
 /// Decodes two hexadecimal digits in either case.
-fn octet(digits: [u8; 2]) -> Option<u8> {
+fn decode_hex_pair(digits: [u8; 2]) -> Option<u8> {
     let [high, low] = digits.map(|digit| char::from(digit).to_digit(16));
     u8::try_from((high? << 4) | low?).ok()
 }

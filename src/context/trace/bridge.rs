@@ -1,11 +1,11 @@
 //! Connects the trace context to a library that records spans.
 
 #[cfg(not(feature = "tracing"))]
-pub(crate) use disabled::recorded;
+pub(crate) use disabled::recorded_span_context;
 #[cfg(feature = "tracing")]
 pub use enabled::SpanBridge;
 #[cfg(feature = "tracing")]
-pub(crate) use enabled::recorded;
+pub(crate) use enabled::recorded_span_context;
 
 #[cfg(feature = "tracing")]
 mod enabled {
@@ -43,7 +43,7 @@ mod enabled {
 
     /// Returns the context of the innermost span that has ids.
     #[inline]
-    pub(crate) fn recorded() -> Option<TraceContext> {
+    pub(crate) fn recorded_span_context() -> Option<TraceContext> {
         BRIDGE.get()?.current()
     }
 
@@ -71,7 +71,7 @@ mod enabled {
 mod disabled {
     use crate::context::TraceContext;
 
-    pub(crate) const fn recorded() -> Option<TraceContext> {
+    pub(crate) const fn recorded_span_context() -> Option<TraceContext> {
         None
     }
 }

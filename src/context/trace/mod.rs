@@ -19,7 +19,7 @@ pub use scope::InScope;
 pub use state::TraceState;
 
 pub(crate) use b3::{read_b3, remove_b3};
-pub(crate) use bridge::recorded;
+pub(crate) use bridge::recorded_span_context;
 pub(crate) use context::{TRACEPARENT, TRACESTATE};
 pub(crate) use parent::{Extracted, ParentFound, StateFound};
 pub(crate) use scope::{Current, TraceGuard};

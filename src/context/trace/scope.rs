@@ -9,7 +9,7 @@ use pin_project::pin_project;
 
 use crate::value::Rng;
 
-use super::{Baggage, TraceContext, recorded};
+use super::{Baggage, TraceContext, recorded_span_context};
 
 thread_local! {
     /// Borrowed only while it is copied or swapped. No user code runs during a borrow.
@@ -27,8 +27,8 @@ pub(crate) struct Current {
 impl Current {
     /// Copies the current context and baggage.
     pub(crate) fn take() -> Option<Self> {
-        let Some(context) = recorded() else {
-            return read(Self::clone);
+        let Some(context) = recorded_span_context() else {
+            return with_current(Self::clone);
         };
         let baggage = Baggage::current();
         Some(Self { context, baggage })
@@ -36,25 +36,25 @@ impl Current {
 }
 
 pub(crate) fn current() -> Option<TraceContext> {
-    recorded().or_else(|| read(|current| current.context.clone()))
+    recorded_span_context().or_else(|| with_current(|current| current.context.clone()))
 }
 
 /// Returns a child of the current context.
 pub(crate) fn child(rng: &Rng) -> Option<TraceContext> {
-    read(|current| current.context.child(rng))
+    with_current(|current| current.context.child(rng))
 }
 
 impl Baggage {
     /// Returns the baggage of the running code, which belongs to the current [`TraceContext`]. It
     /// is empty if there is none.
     pub fn current() -> Self {
-        read(|current| current.baggage.clone()).unwrap_or_default()
+        with_current(|current| current.baggage.clone()).unwrap_or_default()
     }
 }
 
 /// Also returns `None` if the thread is shutting down and its thread-local is already destroyed.
 #[inline]
-fn read<T>(part: impl FnOnce(&Current) -> T) -> Option<T> {
+fn with_current<T>(part: impl FnOnce(&Current) -> T) -> Option<T> {
     let read = CURRENT.try_with(|slot| slot.try_borrow().ok()?.as_ref().map(part));
     read.ok().flatten()
 }

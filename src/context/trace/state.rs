@@ -145,7 +145,7 @@ impl FromStr for TraceState {
 const MEMBERS_MAX: usize = 32;
 const PART_MAX: usize = 256;
 /// Members longer than this are dropped first if a list is too long.
-const LONG: usize = 128;
+const LONG_MEMBER_BYTES: usize = 128;
 
 /// A valid member.
 #[derive(Clone, Copy)]
@@ -236,7 +236,7 @@ impl<'a> MemberList<'a> {
     /// more than 128 bytes, then others.
     fn cut(&mut self, limit: usize) {
         let mut length = self.length();
-        for least in [LONG.saturating_add(1), 0] {
+        for least in [LONG_MEMBER_BYTES.saturating_add(1), 0] {
             for slot in self.slots.iter_mut().rev() {
                 if length <= limit {
                     return;

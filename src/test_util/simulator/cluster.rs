@@ -150,7 +150,7 @@ pub(super) struct Node<M: Machine> {
 
 impl<M: Machine> Node<M> {
     /// Returns the next time at which the machine can be woken, if it requested a wake-up.
-    pub(super) fn wake(&self, now: u64) -> Option<u64> {
+    pub(super) fn next_wake_time(&self, now: u64) -> Option<u64> {
         let wakes = self.machine.as_ref()?.wakes()?;
         let at = self.clock.true_time_of(now, nanos(wakes));
         Some(at.max(self.busy_until))

@@ -7,7 +7,7 @@ use super::machine::Machine;
 use super::random::nanos;
 use super::run::{Run, random_rate};
 use super::schedule::Event;
-use super::tally::count;
+use super::tally::add_saturating;
 
 impl<C: Cluster> Run<'_, C> {
     /// Schedules the next fault of a kind, if that kind is enabled.
@@ -49,7 +49,7 @@ impl<C: Cluster> Run<'_, C> {
         node.life = node.life.saturating_add(1);
         node.wakes_at = u64::MAX;
         let life = node.life;
-        count(&mut self.stats.crashes, 1);
+        add_saturating(&mut self.stats.crashes, 1);
         let now = self.now;
         self.trace.log(now, || format!("{id} crashes"));
         self.schedule.add(until, Event::Boot { node: id, life });
@@ -73,7 +73,7 @@ impl<C: Cluster> Run<'_, C> {
         if is_suspended {
             node.clock.stop(now, until);
         }
-        count(&mut self.stats.pauses, 1);
+        add_saturating(&mut self.stats.pauses, 1);
         self.trace.log(now, || {
             let clock = if is_suspended { " with its clock" } else { "" };
             format!("{id} pauses{clock} until {:?}", Duration::from_nanos(until))
@@ -83,7 +83,7 @@ impl<C: Cluster> Run<'_, C> {
     pub(super) fn partition_fault(&mut self) {
         let until = self.fault_end(self.fault_random.below(nanos(self.options.cut_max)));
         self.network.partition(until, &self.fault_random);
-        count(&mut self.stats.cuts, 1);
+        add_saturating(&mut self.stats.cuts, 1);
         let now = self.now;
         self.trace.log(now, || {
             format!("the network is cut until {:?}", Duration::from_nanos(until))

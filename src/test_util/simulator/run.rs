@@ -13,7 +13,7 @@ use super::network::Network;
 use super::options::Options;
 use super::random::{Random, nanos};
 use super::schedule::{Event, Schedule};
-use super::tally::{Tally, count};
+use super::tally::{Tally, add_saturating};
 
 /// A run with more inputs than this counts as endless.
 const INPUTS_MAX: u64 = 1_000_000;
@@ -186,7 +186,7 @@ impl<'a, C: Cluster> Run<'a, C> {
         };
         let is_lost = node.life > 0 && self.fault_random.chance(self.options.lost);
         if is_lost {
-            count(&mut self.stats.disks, 1);
+            add_saturating(&mut self.stats.disks, 1);
             node.record = None;
         }
         let clock_time = match node.life {
@@ -233,7 +233,7 @@ impl<'a, C: Cluster> Run<'a, C> {
             return false;
         };
         node.wakes_at = u64::MAX;
-        let is_due = node.wake(now).is_some_and(|at| at <= now);
+        let is_due = node.next_wake_time(now).is_some_and(|at| at <= now);
         if !is_due {
             self.schedule_wake(id);
         }
@@ -247,7 +247,7 @@ impl<'a, C: Cluster> Run<'a, C> {
         let Some(node) = self.nodes.get_mut(id) else {
             return;
         };
-        if let Some(at) = node.wake(now).filter(|&at| at < node.wakes_at) {
+        if let Some(at) = node.next_wake_time(now).filter(|&at| at < node.wakes_at) {
             node.wakes_at = at;
             self.schedule.add(at, Event::Wake { node: id });
         }
@@ -265,7 +265,7 @@ impl<'a, C: Cluster> Run<'a, C> {
         let Some(machine) = &mut node.machine else {
             return Ok(());
         };
-        count(&mut self.stats.inputs, 1);
+        add_saturating(&mut self.stats.inputs, 1);
         self.trace.log(now, || format!("{id} {input:?}"));
         let mut cx = Context {
             node: id,
@@ -313,14 +313,14 @@ impl<'a, C: Cluster> Run<'a, C> {
         sent_at: u64,
         message: <C::Machine as Machine>::Message,
     ) {
-        count(&mut self.stats.sent, 1);
+        add_saturating(&mut self.stats.sent, 1);
         let link = (from, to);
         let faults_end = Some(self.faults_end).filter(|_| self.has_faults());
         let arrivals = self
             .network
             .arrivals(link, sent_at, faults_end, self.options, &self.random);
         match arrivals {
-            [None, None] => count(&mut self.stats.lost, 1),
+            [None, None] => add_saturating(&mut self.stats.lost, 1),
             [Some(at), None] | [None, Some(at)] => {
                 self.schedule.add(at, Event::Arrive { to, from, message });
             }
@@ -357,7 +357,7 @@ impl<'a, C: Cluster> Run<'a, C> {
             };
             format!("{id} writes {record:?}{end}")
         });
-        count(&mut self.stats.torn, u64::from(is_torn));
+        add_saturating(&mut self.stats.torn, u64::from(is_torn));
         *sent_at = sent_at.saturating_add(duration);
         if let Some(node) = self.nodes.get_mut(id) {
             node.busy_until = node.busy_until.max(*sent_at);

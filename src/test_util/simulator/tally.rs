@@ -78,11 +78,11 @@ impl AddAssign for Tally {
             (&mut self.cuts, one.cuts),
         ];
         for (sum, more) in fields {
-            count(sum, more);
+            add_saturating(sum, more);
         }
     }
 }
 
-pub(super) fn count(sum: &mut u64, more: u64) {
+pub(super) fn add_saturating(sum: &mut u64, more: u64) {
     *sum = sum.saturating_add(more);
 }
