@@ -49,7 +49,7 @@ where
         let mut call_guard = CallGuard::start(shared.hold());
         ResponseFuture(if shared.admits(|| user.user(&request)) {
             let deadline = Deadline::current().unwrap_or(Deadline::NEVER);
-            Admission::now(&mut self.inner, request, deadline, Counted(call_guard))
+            Admission::call_now(&mut self.inner, request, deadline, Counted(call_guard))
         } else {
             Admission::rejected(call_guard.reject(Kind::SwitchedOff, Executed::No))
         })
