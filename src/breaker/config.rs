@@ -50,8 +50,8 @@ pub enum Rule {
     /// that partly works. Slow calls in flight count as successes.
     Ratio,
     /// The service must also be [down](super#outages). The circuit closes as early as possible,
-    /// such as after any successful call, unless `probe_successes` is above 1 or a `slow_ratio` is
-    /// set.
+    /// such as after one successful call that began during the outage. This does not apply if
+    /// `probe_successes` is above 1, or if a `slow_ratio` is set.
     Outage,
     /// The [textbook breaker](super#the-textbook-breaker): only calls that have ended count, and
     /// one round of `probes` decides. It also turns off the defaults that the classic design lacks,

@@ -9,8 +9,9 @@ use super::growth::CallGroup;
 
 /// Shorter latencies are rounded up to this, because they mostly measure the scheduler.
 const MIN_LATENCY: Duration = Duration::from_millis(1);
-/// Each half of a window collects at least this time and this number of calls. So a short pause of
-/// the service cannot fill a window, and the mean latency is accurate to about a third.
+/// Each half of a window collects calls for at least this time, and until it has this many. So a
+/// short pause of the service cannot fill a window, and the mean latency is accurate to about a
+/// third.
 const HALF_MIN_TIME: Duration = Duration::from_millis(125);
 pub(super) const HALF_MIN_CALLS: u32 = 25;
 /// With fewer results than this, a mean depends too much on chance.

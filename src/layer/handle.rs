@@ -15,8 +15,8 @@ pub(crate) type Validate<C> = fn(&C) -> Result<(), ConfigError>;
 
 /// Reads and changes a running layer. The handle of each layer implements it.
 ///
-/// A method whose result differs between layers has no default, so that the compiler finds an
-/// omission.
+/// A method has a default only if that default is right for most layers. The other methods have
+/// none, so that the compiler finds an omission.
 pub(crate) trait LayerControl {
     type Config: Clone + Debug + PartialEq;
 

@@ -82,7 +82,7 @@ impl<V: Evictable> Keyed<V> {
     /// Returns the value of `key`. `make` creates it if there is none. A value stays while its
     /// caller holds it.
     ///
-    /// Returns `None` if the table is full, or if `make` returns `None`. Then use
+    /// Returns `None` if the key is new and does not fit, or if `make` returns `None`. Then use
     /// [`shared`](Self::shared).
     pub(crate) fn get(&self, key: &str, make: impl FnOnce() -> Option<V>) -> Option<Arc<V>> {
         let now = time::now();

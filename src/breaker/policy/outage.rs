@@ -324,8 +324,7 @@ impl Policy {
 }
 
 impl BreakerConfig {
-    /// Returns true if the rules for closing early apply, so that any successful call ends an
-    /// outage.
+    /// Returns true if the rules for closing early apply, so that one success can end an outage.
     pub(super) fn closes_early(&self) -> bool {
         self.chosen_rule() == Rule::Outage
             && *self.probe_successes == 1

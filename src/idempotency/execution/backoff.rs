@@ -1,8 +1,8 @@
 //! The backoff of the results and releases that are sent to the store in the background.
 //!
 //! A store that fails gets one update at a time, with a pause after each. Releases also back off
-//! when the store is slow, to leave its capacity to new requests. Results do not, because their
-//! leases are about to expire.
+//! when the store is slow, to leave its capacity to new requests. Results do not, because they
+//! must be stored before their leases expire.
 
 use std::time::Duration;
 

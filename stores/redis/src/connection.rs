@@ -164,7 +164,7 @@ impl RedisConnection {
                     return Ok(link);
                 }
                 State::Down(error) => return Err(error),
-                // The timeout applies if the connecting task has ended with its runtime.
+                // Needs a timeout, because the connecting task may have ended with its runtime.
                 State::Connecting => match timeout(CONNECT_TIMEOUT, changes.changed()).await {
                     Ok(_) => {}
                     Err(_) => return Err(timed_out()),

@@ -52,7 +52,7 @@ pub(super) fn decide(
             let delay = random_backoff(config, attempt, rng).max(asked);
             Decision::Failed { delay }
         }
-        // `Ignored`: the service did not try to deliver the message.
+        // `Ignored`, such as a rejection by a layer: the result shows no fault of the message.
         _ => Decision::Rejected {
             delay: random_backoff(config, 1, rng),
         },
