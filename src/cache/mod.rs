@@ -23,7 +23,15 @@
 //! # async fn main() -> Result<(), BoxError> {
 //! const MINUTE: Duration = Duration::from_secs(60);
 //!
-//! The service responds once, and is down from then on.
+//! // The service responds once, and is down from then on.
+//! let calls = Arc::new(AtomicU32::new(0));
+//! let service = service_fn(move |_product: u32| {
+//!     let is_up = calls.fetch_add(1, Ordering::Relaxed) == 0;
+//!     async move { if is_up { Ok(250) } else { Err(BoxError::from("down")) } }
+//! });
+//! let config = CacheConfig::default().ttl(MINUTE).stale_if_error(60 * MINUTE);
+//! let cache = CacheLayer::new("prices", config, |product: &u32| *product)?;
+//! let prices = cache.layer(service);
 //!
 //! assert_eq!(prices.clone().oneshot(7).await?, 250);
 //! tokio::time::sleep(10 * MINUTE).await;
