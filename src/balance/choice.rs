@@ -80,7 +80,8 @@ impl Contender<'_> {
     fn beats(&self, best: &Self) -> bool {
         // An endpoint with a lower weight is mostly idle, and would win too often. It wins only if
         // the costs differ by more than the square of the ratio of the weights. So the loads can
-        // range from equal to that square, with the ratio itself in the middle.
+        // range from equal to that square, with the ratio itself in the middle. This handicap does
+        // not apply against an unhealthy endpoint.
         let weight = |it: &Self| it.span.weight * it.member.ramp;
         let mut handicap = (weight(best) / weight(self)).max(1.0).powi(2);
         if best.penalty > UNHEALTHY_PENALTY * self.penalty {

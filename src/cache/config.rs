@@ -160,8 +160,8 @@ impl CacheConfig {
         Ok(())
     }
 
-    /// Warns if `body_max` is above `capacity`. That is not an error, because a body that is too
-    /// long to store is still shared with the waiting calls.
+    /// Warns if `body_max` is above both `capacity` and its own default. That is not an error,
+    /// because a body that is too long to store is still shared with the waiting calls.
     pub(super) fn warn_if_body_max_too_large(&self, labels: &Labels) {
         let limit = self.capacity.max(Self::default().body_max);
         if self.body_max > limit && self.entries > 0 {

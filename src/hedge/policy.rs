@@ -85,7 +85,7 @@ impl Policy {
         let is_over = |last: Option<Instant>, pause| {
             last.is_none_or(|last| now.saturating_duration_since(last) >= pause)
         };
-        // The pause after a 429 is longer than after an overload, because a client near a
+        // The pause after a 429 can be longer than after an overload, because a client near a
         // per-minute limit stays near it.
         let is_allowed = self.credit >= HEDGE_COST
             && is_over(self.last_overload, self.config.window)

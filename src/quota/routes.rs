@@ -10,7 +10,7 @@ use crate::context::RouteParts;
 
 /// The number of prefixes of a route: the host, the first six path segments, and the method.
 const LEVELS: usize = 8;
-/// The table is cleared when it would exceed this number of prefixes.
+/// The table is cleared when one more route could exceed this number of prefixes.
 const MAX_PREFIXES: usize = 1024;
 
 /// The hashes of the prefixes of a request, from its host alone to the whole route.

@@ -28,7 +28,7 @@ impl IdempotencyLayers {
         }
     }
 
-    /// Makes each idempotency layer reject new keys from now on.
+    /// Makes each idempotency layer reject new executions from now on.
     pub(super) fn close(&self) {
         for (_, layer) in self.layers() {
             layer.close();

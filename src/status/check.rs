@@ -25,8 +25,8 @@ use super::text::Text;
 /// returns an error, panics or passes its [time limit](Self::timeout).
 ///
 /// The first pass counts at once. Until then, an essential check runs every second, so an instance
-/// is ready soon after it is warm. Later, its health state changes only if two of the last three
-/// results agree.
+/// is ready soon after it is warm. Later, a result changes the health state only if two of the last
+/// three results contradict that state.
 ///
 /// The status page and the log show the text of the error, without passwords, tokens and the paths
 /// and queries of URLs. The id in a text such as `the oldest is saga "…"` stays.

@@ -1,7 +1,7 @@
 //! Decides from its last results whether a check passes.
 //!
 //! 1. The first result sets the health state at once, and so does the first pass.
-//! 2. Later, the state changes only if two of the last three results agree.
+//! 2. Later, a result changes the state only if two of the last three results contradict it.
 //! 3. A check fails if it has had no result for three runs, and for at least [`MIN_RESULT_TTL`].
 
 use std::time::Duration;

@@ -87,7 +87,7 @@ impl Serialize for Latency {
     }
 }
 
-/// A number that is printed with about two significant digits, and at most two decimals.
+/// A number that is printed with two decimals below 1, one decimal below 10, and otherwise none.
 pub(super) struct Amount(pub(super) f64);
 
 impl Display for Amount {

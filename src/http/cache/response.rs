@@ -17,8 +17,8 @@ use super::ByUrl;
 use super::directives::{Directives, members, seconds};
 use super::identity::{BAGGAGE, is_per_call_header};
 
-/// Headers that only the caller sets, never an inner layer. Services list them in `Vary` for CORS
-/// and compression.
+/// Headers that the cache assumes only the caller sets. Services list them in `Vary` for CORS and
+/// compression.
 const CALLER_ONLY_HEADERS: [&str; 4] = [
     "accept-encoding",
     "access-control-request-headers",

@@ -69,7 +69,7 @@ pub(super) fn quotable(text: &str) -> String {
     printable(text, MAX_QUOTED_CHARS)
 }
 
-/// Returns at most `most` characters. Line breaks and terminal control characters are escaped.
+/// Returns at most `max_chars` characters. Line breaks and terminal control characters are escaped.
 fn printable(text: &str, max_chars: usize) -> String {
     let mut shown = String::new();
     for letter in text.chars().take(max_chars) {

@@ -38,7 +38,7 @@ impl Registry {
     ///   stay, unless the file sets them.
     /// - `"off"` is `enabled = false`, so a later source turns the layer on only with
     ///   `enabled = true`. For a switch, `"off"` is `on = false`, which rejects all calls. A
-    ///   percentage as the value of `switch` sets `share` and `on = true`.
+    ///   share such as `switch = "10%"` sets `share` and `on = true`.
     /// - The second rate limit of a server has the table `rate_2`.
     /// - If a source names a layer, the next load for that stack undoes a change that a handle made
     ///   to the layer. For a switch and for injected faults, only a change of their own table does.

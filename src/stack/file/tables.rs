@@ -160,8 +160,8 @@ impl Check<'_> {
 }
 
 /// Checks the table of a layer that no stack has yet. Most ranges depend on the code's settings,
-/// and are checked when the stack is built. Only an invalid zero is rejected here, because it is
-/// invalid in every stack.
+/// and are checked when the stack is built. The only range error that is rejected here is an
+/// invalid zero, because it is invalid in every stack.
 fn check_without_stack(
     section: &Section<'_>,
     table: &str,
