@@ -277,8 +277,8 @@ impl Shared {
         self.any_shard(first_shard, |shard| shard.evict(now, operation))
     }
 
-    /// Returns true if `action` succeeds on one of the shards. They are tried in turn, with one lock
-    /// at a time.
+    /// Returns true if `action` succeeds on one of the shards. They are tried in turn, with one
+    /// lock at a time.
     fn any_shard(&self, first_shard: usize, mut action: impl FnMut(&mut Shard) -> bool) -> bool {
         let all = 0..self.shards.len();
         all.map(|step| self.shard(first_shard.wrapping_add(step)))
