@@ -103,8 +103,16 @@
 //! }
 //! ```
 //!
-//! A [rate limit](guide::limits) is `rate::RateLayer::http("api", Rate::per_second(10))?`. The
-//! ready-made stacks for tonic are `Stack::grpc_server` and `Stack::tonic_client`.
+//! - A [rate limit](guide::limits) is `rate::RateLayer::http("api", Rate::per_second(10))?`. Its
+//!   `.key(..)` returns an `Option<RateKey>`, made with `RateKey::of`.
+//! - The default breaker opens only in an outage: when 90 % of the recent calls fail, and later for
+//!   a service that has failed before. For fixed thresholds, use
+//!   [`BreakerConfig::textbook`](guide::breaker#the-textbook-breaker).
+//! - For your own error responses, put `map_response` outside the layers, and read the `Rejection`
+//!   in the response's extensions.
+//! - The ready-made stacks for tonic are `Stack::grpc_server("stock")` and
+//!   `Stack::tonic_client("stock", reads)`.
+//!
 //! [Servers](guide::servers) and [gRPC](guide::grpc) show where authentication and interceptors go,
 //! and how to send your own error responses. [Migrating](guide::migrating#towers-layers-in-axum)
 //! replaces tower's layers and `HandleErrorLayer`.
@@ -233,7 +241,7 @@
 //!   runs out and the circuit can open, so most of them are not retried.
 //!   [Migrating](guide::migrating#choose-what-happens-in-an-outage) shows how to wait for the
 //!   service instead, or to retry every call. For a loop over many items, use
-//!   [`Preset::Batch`](guide::retry#batch-mode), whose calls wait.
+//!   [`Preset::Batch`](guide::batch_mode), whose calls wait.
 //! - **POST, PATCH, PUT and DELETE are not retried by default,** unless the request has an
 //!   idempotency key or certainly did not run. To choose which methods and statuses a client stack
 //!   retries, list them all in `.retry_methods(..)` and `.retry_statuses(..)`.
@@ -249,7 +257,7 @@
 //! | Subject | Pages |
 //! |---|---|
 //! | Start | [clients](guide::clients), [servers](guide::servers), [gRPC](guide::grpc), [any service](guide::any_service), [Cargo features](guide::features) |
-//! | Failing dependencies | [timeout and deadline](guide::timeout), [retry](guide::retry), [circuit breaker](guide::breaker), [bulkhead](guide::bulkhead) |
+//! | Failing dependencies | [timeout and deadline](guide::timeout), [retry](guide::retry), [batch mode](guide::batch_mode), [circuit breaker](guide::breaker), [bulkhead](guide::bulkhead) |
 //! | Several services or replicas | [idempotency keys](guide::idempotency), [trace context](guide::tracing), [leader locks](guide::coordination) |
 //! | Production | [metrics and settings](guide::operations), [health and shutdown](guide::status), [testing](guide::testing) |
 //! | Releases | [stability](guide::stability), [changelog](guide::changelog), [security](guide::security) |
@@ -281,7 +289,7 @@
 //! | [`error`], [`classify`], [`context`], [`budget`], [`replay`], [`telemetry`] | shared by all layers |
 //! | [`status`] | health checks and a status page for axum; feature `status` |
 //! | [`shutdown`] | graceful shutdown of servers, running handlers and workers, on SIGTERM; feature `shutdown` |
-//! | [`test_util`] | a test kit for your own layers; feature `test-util` |
+//! | [`test_util`] | test helpers for your own layers; feature `test-util` |
 //!
 //! # How layers fit together
 //! - **Order.** For a client, outermost first: retry, bulkhead, breaker, timeout,
@@ -349,6 +357,7 @@ pub mod budget;
 pub mod classify;
 pub mod context;
 pub mod error;
+mod failure_history;
 mod guess;
 pub mod guide;
 mod layer;
@@ -359,7 +368,6 @@ pub mod telemetry;
 mod time;
 pub mod transport;
 mod value;
-mod verdict;
 
 // First, because rustdoc lists the methods of `StackBuilder` in the order of their modules.
 #[cfg(feature = "stack")]

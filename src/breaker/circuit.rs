@@ -5,7 +5,7 @@
 //! - calls that fail, are slow or are cancelled,
 //! - probes, and calls during a ramp,
 //! - the handle, and
-//! - once per period, a check for calls in flight that are already slow.
+//! - once per `slow_duration`, a check for calls in flight that are already slow.
 //!
 //! The lock order is: policy, shards, count window. The shards get a new phase while the policy is
 //! locked. Transitions are reported after that.
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::classify::{Failure, Outcome};
 use crate::error::ConfigError;
-use crate::layer::{StackDeadline, Trial};
+use crate::layer::{DryRun, StackDeadline};
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, MutexGuard};
 use crate::telemetry::minor_event;
@@ -23,14 +23,14 @@ use crate::time::{self, Instant};
 use crate::value::{Name, Rng};
 
 use super::config::BreakerConfig;
-use super::evidence::Failed;
 use super::half_open::{ProbeId, ProbeResult};
 use super::hung_calls::Cancellation;
-use super::log::{CircuitLog, Facts};
-use super::open_duration::BadResult;
+use super::log::{CircuitLog, OpeningReason};
+use super::open_duration::FailedOrSlow;
 use super::permit::{Permit, Role};
 use super::policy::Policy;
-use super::report::{KINDS, Reports};
+use super::policy::outage::FailedCall;
+use super::report::{REJECTION_KINDS, Reports};
 use super::shards::Shards;
 use super::state::{AdmittedAs, BreakerSnapshot, Epoch, Mode, Rejected, State, Transition};
 use super::window::{Counts, Sample};
@@ -39,19 +39,20 @@ pub(super) struct Circuit {
     shards: Shards,
     policy: Lock<Policy>,
     rng: Lock<Rng>,
+    /// The number of results that came too late to count.
     stale: AtomicU64,
     pub(super) reports: Reports,
     log: CircuitLog,
     pub(super) stack_deadline: StackDeadline,
-    /// Follows [`Policy::is_trial`].
-    pub(super) trial: Trial,
+    /// A copy of [`Policy::is_dry_run`] that calls can read without the lock.
+    pub(super) dry_run: DryRun,
 }
 
-/// The failure of a call.
+/// The failure of a call, with details for the policy and the log.
 #[derive(Clone, Copy)]
 pub(super) struct Fault<'a> {
     pub(super) failure: Failure,
-    /// True if the call had all the time that it is allowed.
+    /// True if the call timed out, or used up its stack's deadline.
     pub(super) is_timeout: bool,
     /// The reason, for the log.
     pub(super) cause: Option<&'a dyn fmt::Display>,
@@ -76,10 +77,10 @@ impl Circuit {
         config.validate()?;
         let policy = Policy::new(config);
         let reports = Reports::new(name);
-        let trial = Trial::new();
+        let dry_run = DryRun::new();
         if policy.config.trial {
-            trial.prepare(reports.calls.scope(), &KINDS);
-            trial.turn(policy.is_trial());
+            dry_run.prepare(reports.calls.labels(), &REJECTION_KINDS);
+            dry_run.turn(policy.is_dry_run());
         }
         Ok(Self {
             shards: Shards::new(&policy.config, policy.phase(), now),
@@ -88,7 +89,7 @@ impl Circuit {
             stale: AtomicU64::new(0),
             log: CircuitLog::new(),
             reports,
-            trial,
+            dry_run,
             stack_deadline: StackDeadline::default(),
         })
     }
@@ -100,22 +101,22 @@ impl Circuit {
         reason = "a permit that is returned in memory must be copied"
     )]
     pub(super) fn admit(&self, now: Instant) -> Result<Permit, Rejected> {
-        let scope = self.reports.calls.scope();
-        self.log.observe_call(scope, &self.shards, now);
+        let labels = self.reports.calls.labels();
+        self.log.observe_call(labels, &self.shards, now);
         let admission = match self.shards.admit(now) {
             Some(Ok(permit)) => return Ok(permit),
             Some(Err(rejected)) => Err(rejected),
             None => self.admit_by_policy(now),
         };
-        if admission.is_err() && !self.trial.is_on() {
+        if admission.is_err() && !self.dry_run.is_on() {
             self.shards.count_rejection();
         }
         admission
     }
 
-    /// Returns the permit of a call that passes only because of a trial.
-    pub(super) fn let_pass(&self, now: Instant) -> Permit {
-        Permit::new(Epoch::FIRST, Role::Unadmitted, self.shards.nanos(now))
+    /// Returns the permit of a call that passes only because of a dry run.
+    pub(super) fn dry_run_permit(&self, now: Instant) -> Permit {
+        Permit::new(Epoch::FIRST, Role::DryRun, self.shards.nanos(now))
     }
 
     /// Returns whether a call would be admitted. A closed circuit takes no lock and reads no clock.
@@ -135,7 +136,8 @@ impl Circuit {
         }
     }
 
-    /// Counts a call that was `rejected`. Checks the circuit again if it has changed since.
+    /// Counts a call that `poll_ready` has `rejected`. Checks the circuit again if the epoch has
+    /// changed since.
     pub(super) fn recheck(
         &self,
         rejected: Rejected,
@@ -149,10 +151,10 @@ impl Circuit {
 
     #[cold]
     fn admit_by_policy(&self, now: Instant) -> Result<Permit, Rejected> {
-        let draw = self.draw();
+        let random = self.random_bits();
         let mut policy = self.policy.lock();
-        let opened = self.look_for_slow_calls(&mut policy, now, draw);
-        let expired = policy.expire(now, draw);
+        let opened = self.look_for_slow_calls(&mut policy, now, random);
+        let expired = policy.expire(now, random);
         let (admission, admitted) = policy.admit(now);
         let epoch = policy.phase().epoch;
         self.publish(policy, [opened.or(expired), admitted]);
@@ -168,9 +170,9 @@ impl Circuit {
 
     #[cold]
     fn check_by_policy(&self, now: Instant) -> Result<(), Rejected> {
-        let draw = self.draw();
+        let random = self.random_bits();
         let mut policy = self.policy.lock();
-        let expired = policy.expire(now, draw);
+        let expired = policy.expire(now, random);
         let admission = policy.would_admit(now);
         self.publish(policy, [expired, None]);
         admission
@@ -178,25 +180,30 @@ impl Circuit {
 
     /// Records the result of an admitted call.
     #[inline]
-    pub(super) fn settle(&self, permit: &Permit, failure: Option<Failure>, now: Instant) {
+    pub(super) fn record(&self, permit: &Permit, failure: Option<Failure>, now: Instant) {
         let fault = failure.map(|failure| Fault {
             failure,
             is_timeout: false,
             cause: None,
         });
-        self.settle_as(permit, fault, now);
+        self.record_with_details(permit, fault, now);
     }
 
     /// Records the result of an admitted call, with the details of a failure.
     #[inline]
-    pub(super) fn settle_as(&self, permit: &Permit, fault: Option<Fault<'_>>, now: Instant) {
+    pub(super) fn record_with_details(
+        &self,
+        permit: &Permit,
+        fault: Option<Fault<'_>>,
+        now: Instant,
+    ) {
         match permit.role {
             Role::Call(_) => {}
-            Role::Probe(probe) => return self.settle_probe(permit, probe, fault, now),
-            Role::Unadmitted => return,
+            Role::Probe(probe) => return self.record_probe(permit, probe, fault, now),
+            Role::DryRun => return,
         }
         match self.shards.record(permit, fault.is_some(), now) {
-            None => self.settle_late(permit, fault.is_none(), now),
+            None => self.record_late_call(permit, fault.is_none(), now),
             Some(sample) if sample.failed || sample.slow => {
                 self.evaluate(permit, sample, fault, now);
             }
@@ -207,14 +214,14 @@ impl Circuit {
     /// Ends an admitted call that was cancelled by its caller.
     #[cold]
     pub(super) fn cancel(&self, permit: &Permit, how: Cancellation, now: Instant) {
-        if permit.role == Role::Unadmitted {
+        if permit.role == Role::DryRun {
             return;
         }
         let age = self.age(permit, now);
         let is_timeout = how.is_timeout(age, self.stack_deadline.total());
         let is_failure = is_timeout || {
             let mut policy = self.policy.lock();
-            policy.evidence.observe(self.shards.take_activity());
+            policy.detector.observe(self.shards.take_activity());
             policy.counts_cancelled(how, age, now)
         };
         if !is_failure {
@@ -225,16 +232,17 @@ impl Circuit {
             is_timeout,
             cause: Some(&"the caller stopped waiting"),
         };
-        self.settle_as(permit, Some(fault), now);
+        self.record_with_details(permit, Some(fault), now);
     }
 
-    /// Returns how a call counts that got the failure of an earlier call.
+    /// Classifies a call whose response was the stored failure of an old idempotency key. It is
+    /// ignored unless it is a probe.
     #[cold]
-    pub(super) fn stale_outcome(&self, permit: &Permit, now: Instant) -> Outcome {
+    pub(super) fn old_key_outcome(&self, permit: &Permit, now: Instant) -> Outcome {
         let Role::Probe(probe) = permit.role else {
             return Outcome::Ignored;
         };
-        self.policy.lock().stale_outcome(permit.epoch, probe, now)
+        self.policy.lock().old_key_outcome(permit.epoch, probe, now)
     }
 
     /// Ends an admitted call without a result.
@@ -242,12 +250,12 @@ impl Circuit {
         let probe = match permit.role {
             Role::Call(_) => return self.shards.release(permit),
             Role::Probe(probe) => probe,
-            Role::Unadmitted => return,
+            Role::DryRun => return,
         };
         self.reports.probe_ended();
-        let draw = self.draw();
+        let random = self.random_bits();
         let mut policy = self.policy.lock();
-        let expired = policy.expire(now, draw);
+        let expired = policy.expire(now, random);
         let is_slot_free = policy.release(permit.epoch, probe);
         self.publish(policy, [expired, None]);
         if is_slot_free {
@@ -255,9 +263,9 @@ impl Circuit {
         }
     }
 
-    /// Fixes the age of a call at its response, which does not settle the call yet. The call
-    /// can no longer become slow.
-    pub(super) fn defer_settlement(&self, permit: &mut Permit, now: Instant) {
+    /// Records that a call has its response, but that its result comes later. Its age stops
+    /// growing, so it can no longer become slow.
+    pub(super) fn defer_recording(&self, permit: &mut Permit, now: Instant) {
         permit.respond(self.shards.nanos(now));
         if let Role::Call(Some(period)) = permit.role {
             self.shards.respond(permit.epoch, period);
@@ -271,7 +279,7 @@ impl Circuit {
     }
 
     #[cold]
-    fn settle_probe(
+    fn record_probe(
         &self,
         permit: &Permit,
         probe: ProbeId,
@@ -280,22 +288,24 @@ impl Circuit {
     ) {
         self.reports.probe_ended();
         let took = self.age(permit, now);
-        let draw = self.draw();
+        let random = self.random_bits();
         if fault.is_some() {
             self.log.count_failure();
         }
         let mut policy = self.policy.lock();
-        let bad = BadResult::new(fault.map(|it| it.failure), policy.config.is_slow(took));
-        if bad.is_some() && policy.is_probing_since(permit.epoch) {
-            self.record_bad(&mut policy, permit, fault, now);
+        let failed_or_slow =
+            FailedOrSlow::new(fault.map(|it| it.failure), policy.config.is_slow(took));
+        if failed_or_slow.is_some() && policy.is_probing_since(permit.epoch) {
+            self.record_failed_or_slow(&mut policy, permit, fault, now);
         }
-        let expired = policy.expire(now, draw);
+        let expired = policy.expire(now, random);
         let held = permit.held(self.shards.nanos(now));
-        let (result, settled) = policy.settle(permit.epoch, probe, bad, held, now, draw);
+        let (result, decided) =
+            policy.record_probe(permit.epoch, probe, failed_or_slow, held, now, random);
         if result == ProbeResult::Passed {
-            policy.evidence.record_successes(1, took);
+            policy.detector.record_successes(1, took);
         }
-        self.publish(policy, [expired, settled]);
+        self.publish(policy, [expired, decided]);
         if result == ProbeResult::Late {
             self.count_stale();
         }
@@ -303,11 +313,12 @@ impl Circuit {
 
     /// Records the result of an ordinary call of an earlier epoch.
     #[cold]
-    fn settle_late(&self, permit: &Permit, is_success: bool, now: Instant) {
-        // A stream may have begun long before its end.
+    fn record_late_call(&self, permit: &Permit, is_success: bool, now: Instant) {
+        // The success of a stream does not count, because its response may be much older than its
+        // end.
         if is_success && permit.took.is_none() {
             let mut policy = self.policy.lock();
-            if let Some(closed) = policy.succeed_late(self.age(permit, now), now) {
+            if let Some(closed) = policy.record_late_success(self.age(permit, now), now) {
                 return self.publish(policy, [None, Some(closed)]);
             }
         }
@@ -317,40 +328,41 @@ impl Circuit {
         self.count_stale();
     }
 
-    /// Opens the circuit if the bad result of a call exceeds a limit.
+    /// Opens the circuit if a threshold is reached after a failed or slow call.
     #[cold]
     fn evaluate(&self, permit: &Permit, sample: Sample, fault: Option<Fault<'_>>, now: Instant) {
-        let draw = self.draw();
+        let random = self.random_bits();
         let mut policy = self.policy.lock();
         if !policy.may_open(permit.epoch) {
             return;
         }
-        policy.evidence.observe(self.shards.take_activity());
+        policy.detector.observe(self.shards.take_activity());
         if policy.forget_expired(self.began(permit, now)) {
-            self.shards.forget_bad(Some(sample));
+            self.shards.forget_failed_and_slow(Some(sample));
         }
-        self.record_bad(&mut policy, permit, fault, now);
-        let bad = BadResult::new(fault.map(|it| it.failure), sample.slow).unwrap_or_default();
-        let opened = self.evaluate_locked(&mut policy, bad, now, draw);
+        self.record_failed_or_slow(&mut policy, permit, fault, now);
+        let failed_or_slow =
+            FailedOrSlow::new(fault.map(|it| it.failure), sample.slow).unwrap_or_default();
+        let opened = self.evaluate_locked(&mut policy, failed_or_slow, now, random);
         self.publish_after(policy, [None, opened], fault.and_then(|it| it.cause));
     }
 
-    /// Adds a call that has failed or was slow to the evidence.
-    fn record_bad(
+    /// Postpones the expiry after a failed or slow call, and adds a failure to the streak.
+    fn record_failed_or_slow(
         &self,
         policy: &mut Policy,
         permit: &Permit,
         fault: Option<Fault<'_>>,
         now: Instant,
     ) {
-        policy.remember(self.began(permit, now), now);
+        policy.extend_expiry(self.began(permit, now), now);
         if let Some(fault) = fault {
-            let failed = Failed {
+            let failed = FailedCall {
                 began: permit.began(self.shards.nanos(now)),
                 took: self.age(permit, now),
                 is_timeout: fault.is_timeout,
             };
-            policy.evidence.record_failure(failed, now);
+            policy.detector.record_failure(failed, now);
         }
     }
 
@@ -364,14 +376,14 @@ impl Circuit {
         &self,
         policy: &mut Policy,
         now: Instant,
-        draw: u64,
+        random: u64,
     ) -> Option<Transition> {
         let is_closed = matches!(policy.phase().mode, Mode::Closed | Mode::Disabled);
         if is_closed && self.shards.next_period(now) && self.shards.slow_in_flight() > 0 {
             if policy.forget_expired(now) {
-                self.shards.forget_bad(None);
+                self.shards.forget_failed_and_slow(None);
             }
-            self.evaluate_locked(policy, BadResult::default(), now, draw)
+            self.evaluate_locked(policy, FailedOrSlow::default(), now, random)
         } else {
             None
         }
@@ -380,9 +392,9 @@ impl Circuit {
     fn evaluate_locked(
         &self,
         policy: &mut Policy,
-        bad: BadResult,
+        failed_or_slow: FailedOrSlow,
         now: Instant,
-        draw: u64,
+        random: u64,
     ) -> Option<Transition> {
         let mut stats = self.shards.stats(now);
         let slow = self.shards.slow_in_flight();
@@ -391,7 +403,7 @@ impl Circuit {
             failures: 0,
             slow,
         });
-        policy.evaluate(policy.phase().epoch, bad, stats, now, draw)
+        policy.evaluate(policy.phase().epoch, failed_or_slow, stats, now, random)
     }
 
     /// Publishes the phase to the shards, releases the lock and reports the transitions.
@@ -399,30 +411,30 @@ impl Circuit {
         self.publish_after(policy, transitions, None);
     }
 
-    /// The same after a `failure`. Events are logged last, because a subscriber is user code and
-    /// must not delay wake-ups.
+    /// Like [`Self::publish`], and adds the `failure` to the log. Events are logged last, because a
+    /// subscriber is user code and must not delay wake-ups.
     fn publish_after(
         &self,
         mut policy: MutexGuard<'_, Policy>,
         transitions: [Option<Transition>; 2],
         failure: Option<&dyn fmt::Display>,
     ) {
-        let is_trial = policy.is_trial();
-        self.trial.turn(is_trial);
+        let is_dry_run = policy.is_dry_run();
+        self.dry_run.turn(is_dry_run);
         self.shards.set_phase(policy.phase());
-        let shown = policy.show(transitions);
+        let visible = policy.visible_transitions(transitions);
         let stats = policy.opened_by().unwrap_or_default();
         drop(policy);
-        self.reports.transitions(shown);
-        let scope = self.reports.calls.scope();
-        for transition in shown.into_iter().flatten() {
-            let facts = Facts { stats, failure };
-            self.log.record(scope, transition, facts, &self.shards);
+        self.reports.transitions(visible);
+        let labels = self.reports.calls.labels();
+        for transition in visible.into_iter().flatten() {
+            let reason = OpeningReason { stats, failure };
+            self.log.record(labels, transition, reason, &self.shards);
         }
-        if is_trial {
+        if is_dry_run {
             for Transition { from, to, .. } in transitions.into_iter().flatten() {
                 let what = "the circuit would change its state without the trial";
-                minor_event(scope, what, format_args!("from {from} to {to}"));
+                minor_event(labels, what, format_args!("from {from} to {to}"));
             }
         }
     }
@@ -434,36 +446,36 @@ impl Circuit {
     }
 
     /// Returns 64 random bits.
-    fn draw(&self) -> u64 {
+    fn random_bits(&self) -> u64 {
         let rng = self.rng.lock().clone();
         rng.bits()
     }
 }
 
-/// For the layer and its handle.
+/// The methods that the layer and its handle use.
 impl Circuit {
     /// Returns the state as callers see it.
     pub(super) fn state(&self) -> State {
         match self.shards.phase().mode.state() {
-            State::Open | State::HalfOpen if self.trial.is_on() => State::Closed,
+            State::Open | State::HalfOpen if self.dry_run.is_on() => State::Closed,
             state => state,
         }
     }
 
-    pub(super) fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
-        self.policy.lock().is_at_rest(idle, now)
+    pub(super) fn is_evictable(&self, idle: Duration, now: Instant) -> bool {
+        self.policy.lock().is_evictable(idle, now)
     }
 
-    pub(super) fn preload(&self) {
-        self.reports.calls.preload();
-        self.shards.preload();
+    pub(super) fn prefetch(&self) {
+        self.reports.calls.prefetch();
+        self.shards.prefetch();
     }
 
     pub(super) fn replace_rng(&self, rng: Rng) {
         *self.rng.lock() = rng;
     }
 
-    /// Changes the state.
+    /// Applies a manual change of the state, and publishes it.
     pub(super) fn control(&self, change: impl FnOnce(&mut Policy) -> Transition) {
         let mut policy = self.policy.lock();
         let transition = change(&mut policy);
@@ -476,39 +488,40 @@ impl Circuit {
 
     pub(super) fn reconfigure(&self, config: BreakerConfig) {
         if config.trial {
-            self.trial.prepare(self.reports.calls.scope(), &KINDS);
+            self.dry_run
+                .prepare(self.reports.calls.labels(), &REJECTION_KINDS);
         }
         let now = time::now();
         let mut policy = self.policy.lock();
         self.shards.set_config(&config);
         let transition = policy
             .reconfigure(config)
-            .or_else(|| policy.switch_trial(now));
+            .or_else(|| policy.switch_dry_run(now));
         self.publish(policy, [None, transition]);
     }
 
     pub(super) fn snapshot(&self, now: Instant) -> BreakerSnapshot {
-        let draw = self.draw();
+        let random = self.random_bits();
         let mut policy = self.policy.lock();
-        let expired = policy.expire(now, draw);
+        let expired = policy.expire(now, random);
         let phase = policy.phase();
         let left = |until: Instant| until.saturating_duration_since(now);
         let time_left = match phase.mode {
-            _ if policy.is_trial() => None,
+            _ if policy.is_dry_run() => None,
             Mode::Open(until) => Some(until.map_or(Duration::MAX, left)),
             Mode::ForcedOpen => Some(Duration::MAX),
             Mode::Closed | Mode::Ramp | Mode::HalfOpen | Mode::Disabled => None,
         };
         let stats = policy.opened_by().unwrap_or_else(|| self.shards.stats(now));
         let snapshot = BreakerSnapshot {
-            state: policy.shown_state(),
-            trial_state: policy.is_trial().then(|| phase.mode.state()),
+            state: policy.visible_state(),
+            trial_state: policy.is_dry_run().then(|| phase.mode.state()),
             epoch: phase.epoch.0,
             counts: stats.counts,
             consecutive_failures: stats.consecutive_failures,
             time_left,
             probes_in_flight: policy.probes_in_flight(),
-            failed_probations: policy.failed_probations,
+            failed_probations: policy.failed_half_opens,
             last_cause: policy.last_cause,
             // Ordering: Relaxed suffices; the counter is independent of other data.
             stale: self.stale.load(Ordering::Relaxed),

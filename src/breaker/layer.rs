@@ -7,9 +7,9 @@ use tower::Layer;
 use crate::classify::ByError;
 use crate::context::Ambient;
 use crate::error::ConfigError;
-use crate::layer::{Figures, StackDeadline, Steer, Trial, Validate, handle};
+use crate::layer::{DryRun, LayerControl, LayerStats, StackDeadline, Validate, handle};
 use crate::sync::ShardedArc;
-use crate::telemetry::{Calls, Scope};
+use crate::telemetry::{Calls, Labels};
 use crate::time::{self, Age, Instant};
 use crate::value::{Name, Rng};
 
@@ -82,7 +82,7 @@ impl<K, X, H> BreakerLayer<K, X, H> {
         }
     }
 
-    /// Sets when the outcome of a call is settled. Default: with its response.
+    /// Sets when the result of a call is recorded, or *settled*. Default: with its response.
     ///
     /// If the outcome is settled later, `settle` determines it, not [`classify`](Self::classify).
     #[must_use]
@@ -153,8 +153,8 @@ handle! {
     ///
     /// - The window is cleared only if its own settings changed.
     /// - The count of consecutive failures restarts if the setting is turned on or off.
-    /// - An open duration, half-open state or ramp that has begun keeps the old settings. Probes
-    ///   get the new lease.
+    /// - An open duration, half-open period or ramp that has begun keeps the old settings. Probes
+    ///   get the new time limit, `probe_lease`.
     pub fn reconfigure(BreakerConfig);
 }
 
@@ -166,21 +166,22 @@ impl BreakerHandle {
     /// Returns the current state.
     pub fn state(&self) -> State {
         match self.shared.state() {
-            // The leases of the probes may have ended since the last call.
+            // Probes may have reached their time limit since the last call.
             State::HalfOpen => self.snapshot().state(),
             state => state,
         }
     }
 
-    /// Returns the current state with its statistics. Probes that have exceeded their lease are
-    /// counted as failed first.
+    /// Returns the current state with its statistics. Probes that have exceeded their time limit
+    /// are counted as failed first.
     pub fn snapshot(&self) -> BreakerSnapshot {
         self.shared.snapshot(time::now())
     }
 
-    /// Returns when the circuit last began or stopped to reject calls, or `None` if it never did.
-    pub(crate) fn turned(&self) -> Option<Instant> {
-        self.shared.reports.turned()
+    /// Returns when the circuit last switched between admitting and rejecting calls, or `None` if
+    /// it never did.
+    pub(crate) fn admission_changed_at(&self) -> Option<Instant> {
+        self.shared.reports.admission_changed_at()
     }
 
     /// Returns a watch that follows the state.
@@ -213,13 +214,13 @@ impl BreakerHandle {
     }
 }
 
-impl Steer for BreakerHandle {
+impl LayerControl for BreakerHandle {
     type Config = BreakerConfig;
 
     const VALIDATE: Validate<BreakerConfig> = BreakerConfig::validate;
 
-    fn scope(&self) -> &Scope {
-        self.shared.reports.calls.scope()
+    fn labels(&self) -> &Labels {
+        self.shared.reports.calls.labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -234,53 +235,54 @@ impl Steer for BreakerHandle {
         self.shared.reconfigure(config);
     }
 
-    fn is_at_rest(&self, idle: Duration, now: Instant) -> bool {
-        self.shared.is_at_rest(idle, now)
+    fn is_evictable(&self, idle: Duration, now: Instant) -> bool {
+        self.shared.is_evictable(idle, now)
     }
 
     fn is_degraded(&self) -> bool {
         !self.state().admits()
     }
 
-    fn trial(&self) -> Option<&Trial> {
-        Some(&self.shared.trial)
+    fn dry_run(&self) -> Option<&DryRun> {
+        Some(&self.shared.dry_run)
     }
 
-    fn figures(&self, now: Instant) -> Option<Figures> {
+    fn stats(&self, now: Instant) -> Option<LayerStats> {
         let snapshot = self.snapshot();
         let (state, calls, failures) = (snapshot.state(), snapshot.calls(), snapshot.failures());
         let (slow, probes) = (snapshot.slow(), snapshot.failed_probations());
-        let turned = self.turned().map(|turned| Age::since(turned, now));
+        let changed = self.admission_changed_at().map(|at| Age::since(at, now));
         let name = match state {
-            // An open circuit is half-open for moments, again and again.
+            // In an outage the circuit is briefly half-open for each probe, so both states are
+            // shown as open.
             State::Open | State::HalfOpen => "open",
             State::Closed => "closed",
             State::ForcedOpen => "forced open",
             State::Disabled => "disabled",
         };
-        let since = turned.filter(|_| !state.admits());
+        let since = changed.filter(|_| !state.admits());
         let text = since.map_or_else(|| name.to_owned(), |age| format!("{name} for {age}"));
-        let trial = match snapshot.trial_state() {
+        let dry_run = match snapshot.trial_state() {
             Some(state) if !state.admits() => "; in trial: it would be open",
             Some(_) => "; in trial: not enforced",
             None => "",
         };
-        let figures = Figures::new("circuit", text)
+        let layer_stats = LayerStats::new("circuit", text)
             .note(calls > 0, format!(", {failures} of {calls} calls failed"))
             .note(slow > 0, format!(", {slow} slow"))
             .note(probes > 0, format!("; failed rounds of probes: {probes}"))
-            .note(!trial.is_empty(), trial)
+            .note(!dry_run.is_empty(), dry_run)
             .value("state", state.label())
-            .value("turned_seconds_ago", turned.map(|age| age.0.as_secs()))
+            .value("turned_seconds_ago", changed.map(|age| age.0.as_secs()))
             .value("calls", calls)
             .value("failures", failures)
             .value("slow", slow)
             .value("last_cause", snapshot.last_cause().map(Cause::label))
             .value("failed_probations", probes);
-        Some(figures.has_calls(calls > 0))
+        Some(layer_stats.has_calls(calls > 0))
     }
 
-    fn preload(&self) {
-        self.shared.preload().preload();
+    fn prefetch(&self) {
+        self.shared.prefetch().prefetch();
     }
 }

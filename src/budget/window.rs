@@ -26,17 +26,18 @@ const MILLION: u128 = 1_000_000;
 #[derive(Debug)]
 pub(super) struct Window {
     config: WindowedConfig,
-    /// An instant and the number of the slot that starts there.
+    /// The reference point for slot numbers: an instant, and the number of the slot that starts
+    /// then.
     origin: (Instant, u64),
     /// The slot of the last clock reading.
     current: u64,
-    /// The number of calls counted so far, including those that no longer count.
+    /// The total number of calls so far, including those that have left the window.
     counted: u64,
     slots: [Slot; RETRY_SLOTS],
     calls: u64,
     spent: u64,
     /// When the reserve will be full, in nanoseconds since `created`.
-    reserve_full: u64,
+    reserve_full_at: u64,
     created: Instant,
 }
 
@@ -56,7 +57,7 @@ impl Window {
             slots: [Slot::default(); RETRY_SLOTS],
             calls: 0,
             spent: 0,
-            reserve_full: 0,
+            reserve_full_at: 0,
             created: now,
         }
     }
@@ -82,19 +83,19 @@ impl Window {
             if self.reserve_left(now, after_pushback) == 0 {
                 return None;
             }
-            self.reserve_full = self
-                .reserve_full
+            self.reserve_full_at = self
+                .reserve_full_at
                 .max(self.age(now))
                 .saturating_add(self.refill_interval());
         }
         Some(self.spend())
     }
 
-    /// Returns how many extra attempts the reserve allows at `now`. Calls that the service asked to
-    /// come back may use all of it. Other calls may use a fifth, because many of them come when the
-    /// service fails.
+    /// Returns how many extra attempts the reserve allows at `now`. After the service asked for a
+    /// wait, a retry may use the whole reserve. Other retries may use only a fifth, because a
+    /// failing service causes many of them.
     fn reserve_left(&self, now: Instant, after_pushback: bool) -> u64 {
-        let used = self.reserve_full.saturating_sub(self.age(now));
+        let used = self.reserve_full_at.saturating_sub(self.age(now));
         let used = used.div_ceil(self.refill_interval().max(1));
         match self.config.floor {
             0 => 0,
@@ -150,9 +151,9 @@ impl Window {
         u64::try_from(left).unwrap_or(u64::MAX)
     }
 
-    /// Applies new settings from `now` on. If the window changes, the extra attempts that still
-    /// count are dated `now`, and earlier calls no longer count. W1 then holds for every period
-    /// that starts later.
+    /// Applies new settings from `now` on. If the window changes, the extra attempts in it count as
+    /// made at `now`, and earlier calls no longer count. W1 then holds for every period that starts
+    /// later.
     pub(super) fn reconfigure(&mut self, config: WindowedConfig, now: Instant) {
         if config.window != self.config.window {
             // Skips enough slots that no earlier receipt matches a slot.
@@ -181,12 +182,12 @@ impl Window {
         for step in 1..=steps.min(RETRY_SLOTS as u64) {
             let slot = self.current.saturating_add(step);
             // Calls stop counting after their tenth slot; extra attempts stop after their eleventh.
-            if let Some(aged) = slot.checked_sub(CALL_SLOTS) {
-                let calls = std::mem::take(&mut self.slot_mut(aged).calls);
+            if let Some(oldest) = slot.checked_sub(CALL_SLOTS) {
+                let calls = std::mem::take(&mut self.slot_mut(oldest).calls);
                 self.calls = self.calls.saturating_sub(calls);
             }
-            let forgotten = std::mem::take(self.slot_mut(slot));
-            self.spent = self.spent.saturating_sub(forgotten.spent);
+            let expired = std::mem::take(self.slot_mut(slot));
+            self.spent = self.spent.saturating_sub(expired.spent);
         }
         self.current = self.current.max(to);
     }

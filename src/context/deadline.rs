@@ -39,7 +39,8 @@ struct Due {
 }
 
 impl Due {
-    /// Returns this instant, with the earlier of the two ends of the body.
+    /// Combines this deadline with a `later` one. Keeps this instant, and the earlier of the two
+    /// body deadlines.
     fn before(self, later: Self) -> Self {
         if self.body_millis == 0 {
             return self;
@@ -105,8 +106,9 @@ impl Deadline {
         Self { due: Some(due) }
     }
 
-    /// Returns a deadline that limits only the head of a response, also in further calls.
-    pub(crate) fn head_only(self) -> Self {
+    /// Returns a deadline that limits only the wait for the response headers, also in downstream
+    /// calls.
+    pub(crate) fn headers_only(self) -> Self {
         let body_millis = u32::MAX;
         Self {
             due: self.due.map(|due| Due { body_millis, ..due }),
@@ -169,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deadline_passes_at_its_instant_and_never_does_not() {
+    fn deadline_passes_at_its_instant_unless_it_is_never() {
         let now = time::now();
         assert!(Deadline::at(now).has_passed(now));
         assert_eq!(Deadline::at(now).remaining(now), Duration::ZERO);
@@ -181,26 +183,26 @@ mod tests {
     }
 
     #[test]
-    fn body_ends_at_the_first_deadline_that_covers_it() {
+    fn body_deadline_is_the_earliest_that_limits_the_body() {
         let now = time::now();
         let at = |micros| Deadline::at(now + Duration::from_micros(micros));
-        let head = at(1_000).head_only();
+        let headers = at(1_000).headers_only();
         for (other, body) in [
             (at(500), at(500)),
             (at(1_000), at(1_000)),
             (at(1_001), at(2_000)),
             (at(90_000_000), at(90_000_000)),
             (at(50 * 86_400_000_000), Deadline::NEVER),
-            (at(500).head_only(), Deadline::NEVER),
-            (at(500).head_only().sooner(at(7_500)), at(7_500)),
-            (at(3_000).head_only().sooner(at(9_000)), at(9_000)),
+            (at(500).headers_only(), Deadline::NEVER),
+            (at(500).headers_only().sooner(at(7_500)), at(7_500)),
+            (at(3_000).headers_only().sooner(at(9_000)), at(9_000)),
             (Deadline::NEVER, Deadline::NEVER),
         ] {
-            for both in [head.sooner(other), other.sooner(head)] {
+            for both in [headers.sooner(other), other.sooner(headers)] {
                 assert_eq!(both.of_body(), body, "{other:?}");
                 assert_eq!(
                     both.instant(),
-                    time::sooner(head.instant(), other.instant())
+                    time::sooner(headers.instant(), other.instant())
                 );
             }
         }

@@ -17,6 +17,7 @@ enum Stage {
     Serving {
         promised: Option<Ballot>,
         released: Option<Ballot>,
+        candidate: Option<u64>,
         lease: Option<(Ballot, Duration)>,
     },
     Failed,
@@ -39,9 +40,12 @@ impl Acceptor {
                            promised,
                            lease,
                            released,
+                           candidate,
                        }| Stage::Serving {
             promised,
             released,
+            // A candidate matters only until the promise is above it.
+            candidate: candidate.filter(|counter| promised.is_none_or(|it| it.counter <= *counter)),
             // Every handler first drops a lease that has ended.
             lease: lease
                 .filter(|lease| now < lease.until)

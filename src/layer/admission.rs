@@ -1,5 +1,5 @@
-//! One call through a layer that admits calls: it waits for its turn, waits for the inner service,
-//! and runs.
+//! The response future of a layer that admits calls. A call waits for its permit, waits until the
+//! inner service is ready, and then runs.
 
 use std::fmt;
 use std::pin::Pin;
@@ -12,20 +12,21 @@ use crate::classify::Outcome;
 use crate::context::{Caller, Deadline, Entered, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::sync::{Lock, ShardedRef};
-use crate::telemetry::{End, Metered, Tally};
+use crate::telemetry::{CallGuard, End, Metered};
 use crate::time::{self, Instant, Timer};
 
-use super::Cutoff;
+use super::DeadlineTimer;
 use super::ready::{NotReady, ready_now};
 
-/// The permit or the payment of an admitted call. It is released on drop.
-pub(crate) trait Claim {
-    /// The name of the layer, for the panic of a timer outside a runtime.
+/// The resources of an admitted call, such as a bulkhead permit or the units of a rate limit. They
+/// are released on drop.
+pub(crate) trait AdmissionGuard {
+    /// The name of the layer, for the panic message if a timer is created without a tokio runtime.
     const LAYER: &'static str;
 
     type Shared: Metered;
 
-    fn tally(&mut self) -> &mut Tally<Self::Shared, ShardedRef<Self::Shared>>;
+    fn call_guard(&mut self) -> &mut CallGuard<Self::Shared, ShardedRef<Self::Shared>>;
 
     /// Sets whether the request may have reached the inner service.
     fn set_sent(&mut self, _is_sent: bool) {}
@@ -33,8 +34,8 @@ pub(crate) trait Claim {
     /// Called before each poll of the inner future.
     fn resume(&self) {}
 
-    /// Returns the cutoff, if this layer may have to end a running call.
-    fn cutoff(&mut self) -> Option<&mut Cutoff> {
+    /// Returns the deadline timer, if this layer may have to end a running call.
+    fn deadline_timer(&mut self) -> Option<&mut DeadlineTimer> {
         None
     }
 
@@ -44,15 +45,15 @@ pub(crate) trait Claim {
     }
 }
 
-/// The claim of a layer that only counts its calls.
-pub(crate) struct Counted<T: Metered>(pub(crate) Tally<T, ShardedRef<T>>);
+/// The [`AdmissionGuard`] of a layer that only counts its calls.
+pub(crate) struct Counted<T: Metered>(pub(crate) CallGuard<T, ShardedRef<T>>);
 
-impl<T: Metered> Claim for Counted<T> {
+impl<T: Metered> AdmissionGuard for Counted<T> {
     const LAYER: &'static str = "deadline";
 
     type Shared = T;
 
-    fn tally(&mut self) -> &mut Tally<T, ShardedRef<T>> {
+    fn call_guard(&mut self) -> &mut CallGuard<T, ShardedRef<T>> {
         &mut self.0
     }
 }
@@ -62,75 +63,75 @@ impl<T: Metered> Claim for Counted<T> {
 pub(crate) enum Admission<S: Service<Req>, Req, C> {
     /// Boxed, because most calls do not wait, and it would enlarge every future.
     Waiting(Option<Box<WaitingCall<S, Req, C>>>),
-    /// The inner future comes first, so that it is dropped before the claim is released.
+    /// The inner future comes first, so that it is dropped before the guard is released.
     Running(#[pin] S::Future, Option<C>),
     Ended(Option<S::Error>),
 }
 
 /// A call that has not reached the inner service. `inner` comes first, so that any capacity that it
-/// reserved is free before the claim is.
+/// reserved is released before the guard.
 pub(crate) struct WaitingCall<S, Req, C> {
     inner: S,
     request: Req,
     started: Instant,
     deadline: Deadline,
     caller: Option<Caller>,
-    awaits: Awaits<C>,
+    waiting_for: WaitingFor<C>,
 }
 
-type Turn<C> = Pin<Box<dyn Future<Output = Result<C, Rejection>> + Send>>;
+type PermitFuture<C> = Pin<Box<dyn Future<Output = Result<C, Rejection>> + Send>>;
 
 /// The next thing that a waiting call needs.
-enum Awaits<C> {
+enum WaitingFor<C> {
     /// The lock keeps the response future `Sync`.
-    Turn(Lock<Turn<C>>),
+    Permit(Lock<PermitFuture<C>>),
     /// The timer exists only if the inner service is pending and the call has a deadline.
     Service(C, Option<Pin<Box<Timer>>>),
 }
 
-impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
+impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> Admission<S, Req, C> {
     /// Calls `inner` if it is ready now. Otherwise the call waits for it until the deadline.
     #[inline]
-    pub(crate) fn now(inner: &mut S, request: Req, deadline: Deadline, mut claim: C) -> Self
+    pub(crate) fn now(inner: &mut S, request: Req, deadline: Deadline, mut guard: C) -> Self
     where
         S: Clone,
     {
         // For inner layers that read the task's context.
         let _deadline = enter_deadline(deadline);
         // A service that panics may already have sent the request.
-        claim.set_sent(true);
+        guard.set_sent(true);
         match ready_now(inner) {
-            Ok(()) => Self::Running(inner.call(request), Some(claim)),
+            Ok(()) => Self::Running(inner.call(request), Some(guard)),
             Err(NotReady::Failed(error)) => {
-                claim.set_sent(false);
-                claim.tally().end(End::Error);
+                guard.set_sent(false);
+                guard.call_guard().end(End::Error);
                 Self::Ended(Some(error))
             }
             Err(NotReady::Pending(inner)) => {
-                claim.set_sent(false);
-                let has_deadline = claim.has_deadline();
+                guard.set_sent(false);
+                let has_deadline = guard.has_deadline();
                 let deadline = if has_deadline {
                     deadline
                 } else {
                     Deadline::NEVER
                 };
-                let awaits = Awaits::Service(claim, None);
-                Self::waiting(inner, request, time::now(), deadline, awaits)
+                let waiting_for = WaitingFor::Service(guard, None);
+                Self::waiting(inner, request, time::now(), deadline, waiting_for)
             }
         }
     }
 
-    /// Waits for `turn`, and then for `inner`. `turn` must end by the deadline.
+    /// Waits for `permit`, and then for `inner`. `permit` must complete by the deadline.
     #[inline]
     pub(crate) fn later(
         inner: S,
         request: Req,
         started: Instant,
         deadline: Deadline,
-        turn: impl Future<Output = Result<C, Rejection>> + Send + 'static,
+        permit: impl Future<Output = Result<C, Rejection>> + Send + 'static,
     ) -> Self {
-        let awaits = Awaits::Turn(Lock::new(Box::pin(turn)));
-        Self::waiting(inner, request, started, deadline, awaits)
+        let waiting_for = WaitingFor::Permit(Lock::new(Box::pin(permit)));
+        Self::waiting(inner, request, started, deadline, waiting_for)
     }
 
     #[inline]
@@ -144,16 +145,16 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
         request: Req,
         started: Instant,
         deadline: Deadline,
-        awaits: Awaits<C>,
+        waiting_for: WaitingFor<C>,
     ) -> Self {
-        let call = WaitingCall::boxed(inner, request, started, deadline, awaits);
+        let call = WaitingCall::boxed(inner, request, started, deadline, waiting_for);
         Self::Waiting(Some(call))
     }
 
-    /// Drives the call. `finish` gets the result of the inner service and the claim, after the call
+    /// Drives the call. `finish` gets the result of the inner service and the guard, after the call
     /// is counted. Everything else is released before the caller sees the result.
     ///
-    /// `judge` finds the responses that a status page counts as failures.
+    /// `classify` decides whether a status page counts a response as a failure.
     #[expect(
         clippy::expect_used,
         reason = "a future is not polled after it was ready"
@@ -162,7 +163,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
     pub(crate) fn poll<T>(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        judge: impl FnOnce(&S::Response) -> Outcome,
+        classify: impl FnOnce(&S::Response) -> Outcome,
         finish: impl FnOnce(Result<S::Response, S::Error>, C) -> Result<T, S::Error>,
     ) -> Poll<Result<T, S::Error>> {
         const AFTER_READY: &str = "polled after ready";
@@ -179,15 +180,15 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
                     slot.iter().for_each(C::resume);
                     let result = match inner.poll(cx) {
                         Poll::Ready(result) => result,
-                        Poll::Pending => match slot.as_mut().and_then(C::cutoff) {
-                            Some(cutoff) => Err(ready!(cutoff.poll(cx))),
+                        Poll::Pending => match slot.as_mut().and_then(C::deadline_timer) {
+                            Some(timer) => Err(ready!(timer.poll(cx))),
                             None => return Poll::Pending,
                         },
                     };
-                    let mut claim = slot.take().expect(AFTER_READY);
-                    claim.tally().judged(&result, judge);
+                    let mut guard = slot.take().expect(AFTER_READY);
+                    guard.call_guard().record_classified(&result, classify);
                     self.set(Self::Ended(None));
-                    return Poll::Ready(finish(result, claim));
+                    return Poll::Ready(finish(result, guard));
                 }
                 Projection::Ended(error) => break error.take().expect(AFTER_READY),
             }
@@ -197,7 +198,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> Admission<S, Req, C> {
     }
 }
 
-impl<S: Service<Req, Error: StackError>, Req, C: Claim> WaitingCall<S, Req, C> {
+impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> WaitingCall<S, Req, C> {
     /// Returns only the box. If a cold function returned the whole response future, the compiler
     /// would also copy the future of a healthy call once more.
     #[cold]
@@ -207,7 +208,7 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> WaitingCall<S, Req, C> {
         request: Req,
         started: Instant,
         deadline: Deadline,
-        awaits: Awaits<C>,
+        waiting_for: WaitingFor<C>,
     ) -> Box<Self> {
         Box::new(Self {
             inner,
@@ -215,25 +216,25 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> WaitingCall<S, Req, C> {
             started,
             deadline,
             caller: Caller::current(),
-            awaits,
+            waiting_for,
         })
     }
 
-    /// Returns `Ready(Ok)` once the call has its claim and the inner service is ready.
+    /// Returns `Ready(Ok)` once the call has its permit and the inner service is ready.
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        let (tally, timer) = loop {
-            match &mut self.awaits {
-                Awaits::Turn(turn) => {
-                    let claim = ready!(turn.lock().as_mut().poll(cx))?;
-                    self.awaits = Awaits::Service(claim, None);
+        let (call_guard, timer) = loop {
+            match &mut self.waiting_for {
+                WaitingFor::Permit(permit) => {
+                    let guard = ready!(permit.lock().as_mut().poll(cx))?;
+                    self.waiting_for = WaitingFor::Service(guard, None);
                 }
-                Awaits::Service(claim, timer) => break (claim.tally(), timer),
+                WaitingFor::Service(guard, timer) => break (guard.call_guard(), timer),
             }
         };
         match (self.inner.poll_ready(cx), self.deadline.instant()) {
             (Poll::Ready(Ok(())), _) if self.deadline.has_passed(time::now()) => {}
             (Poll::Ready(ready), _) => {
-                return Poll::Ready(ready.inspect_err(|_| tally.end(End::Error)));
+                return Poll::Ready(ready.inspect_err(|_| call_guard.end(End::Error)));
             }
             (Poll::Pending, None) => return Poll::Pending,
             (Poll::Pending, Some(at)) => {
@@ -243,23 +244,23 @@ impl<S: Service<Req, Error: StackError>, Req, C: Claim> WaitingCall<S, Req, C> {
         }
         let limit = self.deadline.remaining(self.started);
         let elapsed = time::now().saturating_duration_since(self.started);
-        let rejection = tally.reject(Kind::DeadlineExceeded, Executed::No);
+        let rejection = call_guard.reject(Kind::DeadlineExceeded, Executed::No);
         Poll::Ready(Err(rejection.with_limit(limit, elapsed).into()))
     }
 
     /// Calls the instance that was made ready.
     fn send(self) -> Admission<S, Req, C> {
-        let Awaits::Service(mut claim, _) = self.awaits else {
+        let WaitingFor::Service(mut guard, _) = self.waiting_for else {
             unreachable!("a call is ready only after its turn")
         };
-        // Declared after the claim, so that a panic drops it first.
+        // Declared after the guard, so that a panic drops it first.
         let mut inner = self.inner;
         // The future may be polled outside the scope in which it was created.
         let _deadline = enter_deadline(self.deadline);
         let _caller = self.caller.map(Entered::new);
-        claim.set_sent(true);
+        guard.set_sent(true);
         let future = inner.call(self.request);
-        Admission::Running(future, Some(claim))
+        Admission::Running(future, Some(guard))
     }
 }
 

@@ -1,29 +1,30 @@
-//! The handle of a layer: the part that stacks, settings files and the status page work with.
+//! The interface through which stacks, settings files and the status page read and change a layer.
 
 use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::error::ConfigError;
 use crate::sync::Settings;
-use crate::telemetry::{Calls, Scope};
+use crate::telemetry::{Calls, Labels};
 use crate::time::Instant;
 
-use super::{Figures, Tables, Trial, log_change};
+use super::{DryRun, FileOverrides, LayerStats, log_change};
 
 /// Checks the ranges of settings.
 pub(crate) type Validate<C> = fn(&C) -> Result<(), ConfigError>;
 
 /// Reads and changes a running layer. The handle of each layer implements it.
 ///
-/// A method that a layer must think about has no default, so that the compiler finds an omission.
-pub(crate) trait Steer {
+/// A method whose result differs between layers has no default, so that the compiler finds an
+/// omission.
+pub(crate) trait LayerControl {
     type Config: Clone + Debug + PartialEq;
 
     /// Checks the ranges that are the same for all layers of this kind.
     const VALIDATE: Validate<Self::Config>;
 
     /// Returns the labels of the layer's events.
-    fn scope(&self) -> &Scope;
+    fn labels(&self) -> &Labels;
 
     /// Returns the layer's counters, or `None` if it does not count calls.
     fn calls(&self) -> Option<&Calls>;
@@ -31,58 +32,63 @@ pub(crate) trait Steer {
     /// Returns the current settings.
     fn current(&self) -> Self::Config;
 
-    /// Replaces the settings with checked ones, and keeps the state.
+    /// Replaces the settings with validated ones, and keeps the state.
     fn apply(&self, config: Self::Config);
 
     /// Returns true if a new layer can replace this one, which has had no call for `idle`. The
-    /// stack of a key is dropped only if all its layers are at rest.
-    fn is_at_rest(&self, idle: Duration, now: Instant) -> bool;
+    /// stack of a key is dropped only if this is true for all its layers.
+    fn is_evictable(&self, idle: Duration, now: Instant) -> bool;
 
     /// Returns true if the next call may have to wait, or may be rejected.
     fn is_degraded(&self) -> bool;
 
     /// Returns the layer's row on the status page, or `None` if it has only settings to show.
-    fn figures(&self, now: Instant) -> Option<Figures>;
+    fn stats(&self, now: Instant) -> Option<LayerStats>;
 
-    /// Returns the state of the setting `trial`, if the layer has that setting.
-    fn trial(&self) -> Option<&Trial> {
+    /// Returns the state of the layer's dry run, if the layer has the setting `trial`.
+    fn dry_run(&self) -> Option<&DryRun> {
         None
     }
 
-    /// Checks the ranges that depend on this layer.
+    /// Checks the ranges that depend on this instance of the layer.
     fn check(&self, _config: &Self::Config) -> Result<(), ConfigError> {
         Ok(())
     }
 
-    /// Applies the settings of a table, which has had them `since` then.
+    /// Applies settings from a file. `since` is the time from which their table has had these
+    /// values.
     fn apply_since(&self, config: Self::Config, _since: Instant) {
         self.apply(config);
     }
 
-    /// Returns the record of a layer that only a change of its own table may change.
-    fn tables(&self) -> Option<&Tables<Self::Config>> {
+    /// Returns the overrides from settings files, if the layer tracks them itself. A reload then
+    /// keeps changes made through the handle, unless that layer's table changed.
+    fn file_overrides(&self) -> Option<&FileOverrides<Self::Config>> {
         None
     }
 
-    /// Takes over what the stacks of all keys must agree on. `other` has the same settings.
+    /// Adopts the state of `other` that must be equal in the stacks of all keys, such as the end of
+    /// a chaos experiment. `other` has the same settings.
     fn join(&self, _other: &Self) {}
 
     /// Loads the state of a healthy call into the processor's cache. Only an optimisation.
-    fn preload(&self) {}
+    fn prefetch(&self) {}
 
-    /// Returns the settings of which the stacks of many keys keep one copy. Only an optimisation.
+    /// Returns the settings, if the stacks of many keys can share one copy of them. Only an
+    /// optimisation.
     fn shareable(&self) -> Option<&Settings<Self::Config>> {
         None
     }
 }
 
-/// The handle of a layer that keeps only its settings between calls. It gets [`Steer`].
+/// The handle of a layer that keeps only its settings between calls. A blanket impl provides
+/// [`LayerControl`].
 pub(crate) trait SettingsOnly {
     type Config: Clone + Debug + PartialEq;
 
     const VALIDATE: Validate<Self::Config>;
 
-    fn scope(&self) -> &Scope;
+    fn labels(&self) -> &Labels;
 
     fn calls(&self) -> Option<&Calls>;
 
@@ -92,16 +98,16 @@ pub(crate) trait SettingsOnly {
         self.settings().set(config);
     }
 
-    fn preload(&self) {}
+    fn prefetch(&self) {}
 }
 
-impl<T: SettingsOnly> Steer for T {
+impl<T: SettingsOnly> LayerControl for T {
     type Config = T::Config;
 
     const VALIDATE: Validate<T::Config> = <T as SettingsOnly>::VALIDATE;
 
-    fn scope(&self) -> &Scope {
-        SettingsOnly::scope(self)
+    fn labels(&self) -> &Labels {
+        SettingsOnly::labels(self)
     }
 
     fn calls(&self) -> Option<&Calls> {
@@ -116,7 +122,7 @@ impl<T: SettingsOnly> Steer for T {
         SettingsOnly::apply(self, config);
     }
 
-    fn is_at_rest(&self, _: Duration, _: Instant) -> bool {
+    fn is_evictable(&self, _: Duration, _: Instant) -> bool {
         true
     }
 
@@ -124,12 +130,12 @@ impl<T: SettingsOnly> Steer for T {
         false
     }
 
-    fn figures(&self, _: Instant) -> Option<Figures> {
+    fn stats(&self, _: Instant) -> Option<LayerStats> {
         None
     }
 
-    fn preload(&self) {
-        SettingsOnly::preload(self);
+    fn prefetch(&self) {
+        SettingsOnly::prefetch(self);
     }
 
     fn shareable(&self) -> Option<&Settings<T::Config>> {
@@ -147,7 +153,7 @@ pub(crate) enum Phase {
 }
 
 /// Checks new settings, logs the change and applies it.
-pub(crate) fn reconfigure<H: Steer>(
+pub(crate) fn reconfigure<H: LayerControl>(
     handle: &H,
     config: H::Config,
     phase: Phase,
@@ -155,7 +161,7 @@ pub(crate) fn reconfigure<H: Steer>(
     H::VALIDATE(&config)?;
     handle.check(&config)?;
     if phase == Phase::Running {
-        log_change(handle.scope(), &handle.current(), &config);
+        log_change(handle.labels(), &handle.current(), &config);
     }
     handle.apply(config);
     Ok(())
@@ -163,7 +169,7 @@ pub(crate) fn reconfigure<H: Steer>(
 
 /// Defines a handle with the field `shared`, and its methods `config` and `reconfigure`.
 ///
-/// `shared` is an `Arc` or a `ShardedArc`. The handle must implement [`Steer`].
+/// `shared` is an `Arc` or a `ShardedArc`. The handle must implement [`LayerControl`].
 macro_rules! handle {
     (
         $(#[$doc:meta])*
@@ -180,7 +186,7 @@ macro_rules! handle {
         impl $handle {
             /// Returns the current settings.
             pub fn config(&self) -> $config {
-                $crate::layer::Steer::current(self)
+                $crate::layer::LayerControl::current(self)
             }
 
             $(#[$reconfigure])*
@@ -196,7 +202,8 @@ macro_rules! handle {
                 $crate::layer::reconfigure(self, config.into(), $crate::layer::Phase::Running)
             }
 
-            /// Returns a function that returns this handle while the layer is in use.
+            /// Returns a function that returns this handle while the layer exists. The function
+            /// does not keep the layer alive.
             pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
                 let shared = <$shared>::downgrade(&self.shared);
                 move || shared.upgrade().map(|shared| Self { shared })

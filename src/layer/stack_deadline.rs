@@ -1,7 +1,7 @@
-//! The share of one layer in the deadline of its stack.
+//! Lets a layer start or enforce its stack's deadline when no other layer does.
 //!
-//! The types of a stack's services are public, so a stack cannot add a layer that starts or ends
-//! its calls. It gives these duties to the layers that it has.
+//! The types of a stack's services are public, so a stack cannot add a layer for its deadline. It
+//! gives these roles to its existing layers.
 
 use std::fmt::Debug;
 use std::panic::AssertUnwindSafe;
@@ -20,27 +20,27 @@ use crate::value::Name;
 
 /// The setting `deadline.total` of a stack.
 pub(crate) trait TotalTime: Debug + Send + Sync {
-    /// Returns the time of a whole call. [`Duration::MAX`] means no limit.
+    /// Returns the time limit of a whole call. [`Duration::MAX`] means no limit.
     fn total(&self) -> Duration;
 }
 
-/// The work that a layer does for the deadline of its stack.
+/// The roles of one layer in its stack's deadline.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Duties {
-    /// No outer layer sets the deadline.
+pub(crate) struct DeadlineRoles {
+    /// True if this layer sets the deadline, because no outer layer does.
     pub(crate) starts: bool,
-    /// No inner layer ends a running attempt at the deadline.
+    /// True if this layer ends a running attempt at the deadline, because no inner layer does.
     pub(crate) ends: bool,
 }
 
 /// A layer's link to the deadline of its stack. It does nothing in a layer without a stack.
 #[derive(Debug, Default)]
-pub(crate) struct StackDeadline(OnceLock<(AssertUnwindSafe<Arc<dyn TotalTime>>, Duties)>);
+pub(crate) struct StackDeadline(OnceLock<(AssertUnwindSafe<Arc<dyn TotalTime>>, DeadlineRoles)>);
 
 impl StackDeadline {
     /// Links the layer, unless a clone of the builder has linked it before.
-    pub(crate) fn link(&self, total: Arc<dyn TotalTime>, duties: Duties) {
-        self.0.get_or_init(|| (AssertUnwindSafe(total), duties));
+    pub(crate) fn link(&self, total: Arc<dyn TotalTime>, roles: DeadlineRoles) {
+        self.0.get_or_init(|| (AssertUnwindSafe(total), roles));
     }
 
     #[inline]
@@ -59,7 +59,7 @@ impl StackDeadline {
         match self
             .0
             .get()
-            .filter(|(_, duties)| duties.starts)
+            .filter(|(_, roles)| roles.starts)
             .map(|(time, _)| time.total())
         {
             None | Some(Duration::MAX) => Deadline::NEVER,
@@ -67,33 +67,33 @@ impl StackDeadline {
         }
     }
 
-    /// Sets the result of [`start`](Self::start) until the guard is dropped.
+    /// Makes the result of [`start`](Self::start) the current deadline until the guard is dropped.
     #[inline]
     pub(crate) fn enter(&self) -> Option<Entered<Deadline>> {
         enter_deadline(self.start())
     }
 
-    /// Returns the cutoff of a call. It is empty unless this layer has to end the call.
+    /// Returns the deadline timer of a call. It never fires unless this layer has to end the call.
     #[inline]
-    pub(crate) fn cutoff(
+    pub(crate) fn deadline_timer(
         &self,
         deadline: impl FnOnce() -> Option<Deadline>,
         calls: &Calls,
-    ) -> Cutoff {
-        let ends = self.0.get().is_some_and(|(_, duties)| duties.ends);
+    ) -> DeadlineTimer {
+        let ends = self.0.get().is_some_and(|(_, roles)| roles.ends);
         let at = ends.then(deadline).flatten().and_then(Deadline::instant);
-        Cutoff(AssertUnwindSafe(at.map(|at| Alarm::new(at, calls))))
+        DeadlineTimer(AssertUnwindSafe(at.map(|at| ArmedTimer::new(at, calls))))
     }
 }
 
 /// Ends a call at its deadline, in a stack without a timeout layer.
 #[derive(Debug, Default)]
-pub(crate) struct Cutoff(AssertUnwindSafe<Option<Pin<Box<Alarm>>>>);
+pub(crate) struct DeadlineTimer(AssertUnwindSafe<Option<Pin<Box<ArmedTimer>>>>);
 
 /// Boxed, because few stacks need it, and it would enlarge the future of every call.
 #[pin_project]
 #[derive(Debug)]
-struct Alarm {
+struct ArmedTimer {
     /// Armed at the first pending poll.
     #[pin]
     timer: Timer,
@@ -102,25 +102,25 @@ struct Alarm {
     name: Name,
 }
 
-impl Cutoff {
+impl DeadlineTimer {
     /// Returns a rejection at the deadline. Poll it while the inner future is pending.
     #[inline]
     pub(crate) fn poll<E: From<Rejection>>(&mut self, cx: &mut Context<'_>) -> Poll<E> {
         match &mut *self.0 {
-            Some(alarm) => alarm.as_mut().poll(cx).map(E::from),
+            Some(timer) => timer.as_mut().poll(cx).map(E::from),
             None => Poll::Pending,
         }
     }
 }
 
-impl Alarm {
+impl ArmedTimer {
     #[cold]
     fn new(at: Instant, calls: &Calls) -> Pin<Box<Self>> {
         Box::pin(Self {
             timer: Timer::unarmed(),
             started: time::now(),
             at,
-            name: calls.scope().name(),
+            name: calls.labels().name(),
         })
     }
 

@@ -11,16 +11,15 @@ use tower::load_shed::error::Overloaded;
 use tower::{BoxError, Service};
 
 use crate::classify::{Classify, Failure, Outcome, Pushback};
-use crate::context::{CallContext, Tried, count_resend, enter_attempt, enter_deadline};
+use crate::context::{CallContext, TriedEndpoints, count_resend, enter_attempt, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError, boxed_rejection};
-use crate::layer::Cutoff;
+use crate::layer::DeadlineTimer;
 use crate::replay::Replay;
 use crate::telemetry::{Cause, End, earlier_failure};
 use crate::time::{self, Instant, Timer};
 
 use super::Stop;
 use super::guard::RetryGuard;
-use super::job::can_wait_for;
 use super::policy::{ReplaySafety, RetryDecision, RetryState};
 
 /// The result of one attempt.
@@ -35,11 +34,11 @@ pub(super) struct Retrier<S, Req, K, R, X> {
     pub(super) classify: K,
     pub(super) replay: R,
     pub(super) context: X,
-    pub(super) tried: Tried,
-    /// The failure of the newest attempt that was retried. It becomes the source of a rejection.
-    pub(super) failed: Option<Arc<dyn StdError + Send + Sync>>,
-    pub(super) cutoff: Cutoff,
-    /// Not in the guard, so that a call writes it straight into its future.
+    pub(super) tried: TriedEndpoints,
+    /// The failure of the latest attempt that was retried. It becomes the source of a rejection.
+    pub(super) last_failure: Option<Arc<dyn StdError + Send + Sync>>,
+    pub(super) deadline_timer: DeadlineTimer,
+    /// Kept outside the guard, so that `call` builds it directly in the future, without a copy.
     pub(super) state: RetryState,
     pub(super) guard: RetryGuard<S>,
 }
@@ -55,7 +54,7 @@ pub(super) struct Wait<T, S> {
 }
 
 enum Phase<S> {
-    /// Holds the instant until which an outage delays a job's attempt.
+    /// Waits for the timer. In batch mode, this holds the end of the delay that an outage adds.
     Sleeping(Option<Instant>),
     /// The service for the next attempt. `None` once the attempt is sent or the call has ended.
     Readying(Option<S>),
@@ -86,31 +85,38 @@ where
         cx: &mut Context<'_>,
     ) -> Poll<Result<S::Response, S::Error>> {
         let _entered = enter_attempt(self.state.attempt());
-        let _tried = self.tried.lend();
+        let _tried = self.tried.enter();
         match attempt.poll(cx) {
             Poll::Ready(result) => Poll::Ready(result),
-            Poll::Pending => self.cutoff.poll(cx).map(Err),
+            Poll::Pending => self.deadline_timer.poll(cx).map(Err),
         }
     }
 
-    /// Classifies a result. The user's list of statuses and a balancer can make it a failure.
+    /// Classifies a result. It also counts as a failure if the user has listed its status, or if a
+    /// balancer fails over because of it.
     #[inline]
     pub(super) fn outcome(&mut self, result: &AttemptResult<S, Req>) -> Outcome {
         let mut outcome = self.classify.classify(result.as_ref());
         let statuses = self.guard.shared().lists.statuses();
         if let (Some(statuses), Ok(response)) = (statuses, result) {
-            outcome = self.apply_list(outcome, response, statuses);
+            outcome = self.apply_status_list(outcome, response, statuses);
         }
         let status = || self.classify.response_status(result.as_ref().ok()?);
-        self.tried.overrule(outcome, status)
+        self.tried.apply_failover(outcome, status)
     }
 
     /// Makes a response a transient failure if its status is in the user's list.
-    fn apply_list(&self, outcome: Outcome, response: &S::Response, statuses: &[u16]) -> Outcome {
+    fn apply_status_list(
+        &self,
+        outcome: Outcome,
+        response: &S::Response,
+        statuses: &[u16],
+    ) -> Outcome {
         match (outcome, self.classify.failure_if_listed(response, statuses)) {
             (Outcome::Failure(failure), Some(_)) if failure.is_transient() => outcome,
             (_, Some(listed)) => Outcome::Failure(listed),
-            // The list excludes failures by their status, which two of `ByCode`'s failures lack.
+            // The list filters failures by their status. Two failures of `ByCode` have no status,
+            // so it is added here.
             (Outcome::Failure(failure), None) if failure.code().is_none() => {
                 let status = self.classify.response_status(response);
                 Outcome::Failure(status.map_or(failure, |status| failure.with_code(status)))
@@ -119,9 +125,11 @@ where
         }
     }
 
-    /// Handles the result of an attempt. Returns the timer of the wait if the call is retried,
-    /// which the budget has then allowed, or if a job pauses.
-    /// Returns `None` if the call ends with `result`.
+    /// Handles the result of an attempt. Returns the timer of the wait that follows, or `None` if
+    /// the call ends with `result`.
+    ///
+    /// A call waits for a retry that the budget has allowed. In batch mode, it may also wait for
+    /// admission, or pause before it ends.
     #[inline]
     pub(super) fn on_result(
         &mut self,
@@ -130,7 +138,7 @@ where
     ) -> Option<Timer> {
         match outcome {
             Outcome::Success => {
-                self.guard.settle(outcome);
+                self.guard.record_result(outcome);
                 None
             }
             Outcome::Ignored => self.on_ignored(result),
@@ -138,21 +146,17 @@ where
         }
     }
 
-    /// Ends the call, unless it belongs to a job and a layer may admit it later.
+    /// Handles a result that the classifier ignores, such as a rejection by an inner layer. In
+    /// batch mode, the call may wait and try again. Otherwise it ends.
     #[cold]
     fn on_ignored(&mut self, result: &mut AttemptResult<S, Req>) -> Option<Timer> {
         let rejection = result.as_ref().err().and_then(StackError::rejection);
         let has_copy = self.copy.is_some();
-        let next = self.guard.as_job(|job, layer| {
-            let rejection = rejection.filter(|each| can_wait_for(each))?;
-            let wait = has_copy
-                .then(|| job.wait_for_admission(layer, &self.state, rejection, time::now()));
-            wait.or(Some(Err(Stop::NotReplayable)))
-        });
-        match next.unwrap_or(Err(Stop::NotTransient)) {
+        let batch_mode = self.guard.batch_mode();
+        match batch_mode.wait_for_admission(&self.state, rejection, has_copy) {
             Ok(at) => Some(Timer::at("retry", at)),
             Err(stop) => {
-                self.guard.settle(Outcome::Ignored);
+                self.guard.record_result(Outcome::Ignored);
                 self.stop(stop, result);
                 None
             }
@@ -165,11 +169,12 @@ where
         failure: Failure,
         result: &mut AttemptResult<S, Req>,
     ) -> Option<Timer> {
-        self.guard.settle(Outcome::Failure(failure));
+        self.guard.record_result(Outcome::Failure(failure));
         let safety = self.safety(failure);
-        self.tried.leave();
+        self.tried.avoid_latest();
         let failure = match (self.tried.skips_wait(), failure.requested_pushback()) {
-            // The balancer has another tier, to which this wait does not apply.
+            // The next attempt goes to another tier of the balancer, so it need not obey this
+            // endpoint's wait.
             (true, Pushback::After(_)) => failure.with_pushback(Pushback::None),
             _ => failure,
         };
@@ -181,14 +186,12 @@ where
                 let wait = at.saturating_duration_since(now);
                 let cause = Cause::of(result, failure, &self.classify);
                 self.guard
-                    .announce(self.state.attempt().number(), cause, wait);
+                    .report_retry(self.state.attempt().number(), cause, wait);
                 return Some(Timer::armed("retry", (at > now).then_some(at)));
             }
         };
-        let pause = self
-            .guard
-            .as_job(|job, layer| job.pause(layer, &self.state, (stop, failure), now));
-        if let Some(until) = pause {
+        let batch_mode = self.guard.batch_mode();
+        if let Some(until) = batch_mode.pause(&self.state, stop, failure, now) {
             return Some(Timer::armed("retry", (until > now).then_some(until)));
         }
         self.stop(stop, result);
@@ -215,29 +218,31 @@ where
 
     /// Drops the result of the previous attempt, and keeps its error or a description of it.
     fn keep_failure(&mut self, last: AttemptResult<S, Req>) {
-        // A job also waits after a rejection, which is no failure of the service.
+        // In batch mode, a call also waits after a rejection, which is not a failure of the
+        // service.
         let is_retry = self.guard.is_retry_due();
         let Some(failure) = self.state.attempt().previous().filter(|_| is_retry) else {
             return;
         };
         let last = match last.map_err(|error| self.classify.box_client_error(error)) {
-            Err(Ok(error)) => return self.failed = Some(error.into()),
+            Err(Ok(error)) => return self.last_failure = Some(error.into()),
             Err(Err(error)) => Err(error),
             Ok(response) => Ok(response),
         };
         let rejection = last.as_ref().err().and_then(StackError::rejection);
         let error: BoxError = match rejection {
-            // A classifier can retry an open circuit, which must not hide the failure before it.
+            // A classifier can make an open circuit's rejection retryable. That rejection must not
+            // replace the earlier failure.
             Some(rejection) if rejection.executed() == Executed::No => return,
             Some(rejection) => rejection.clone().into(),
             None => Cause::of(&last, failure, &self.classify).to_string().into(),
         };
-        self.failed = Some(error.into());
+        self.last_failure = Some(error.into());
     }
 
-    /// Counts why the call is not retried, and notes the reason on the response.
+    /// Counts why the call is not retried, and stores the reason in the response.
     fn stop(&self, why: Stop, result: &mut AttemptResult<S, Req>) {
-        self.guard.stop(why);
+        self.guard.record_stop(why);
         if let Ok(response) = result {
             self.classify.note(response, why);
         }
@@ -261,12 +266,12 @@ where
                 // block them.
                 ready!(coop::poll_proceed(cx)).made_progress();
             }
-            let check = self.guard.as_job(|job, layer| {
-                job.wait_for_service(layer, &self.state, delayed_until, time::now())
-            });
+            // Only batch mode extends the wait. Otherwise this loop runs once.
+            let batch_mode = self.guard.batch_mode();
+            let check = batch_mode.next_outage_check(&self.state, delayed_until);
             wait.timer.as_mut().arm("retry", check);
             if !wait.timer.is_armed() {
-                if let Some(stop) = self.guard.as_job(|job, _| job.ends_with) {
+                if let Some(stop) = self.guard.batch_mode().stop_after_pause() {
                     return Poll::Ready(Err(self.give_up(stop, wait.last.take())));
                 }
                 *wait.phase = Phase::Readying(Some(self.guard.shared().spare()));
@@ -294,7 +299,7 @@ where
                 Some(stop) => stop,
             },
             Poll::Ready(Err(error)) => {
-                self.guard.stop(Stop::NotReady);
+                self.guard.record_stop(Stop::NotReady);
                 self.guard.close(End::Error);
                 return Poll::Ready(Err(Err(error)));
             }
@@ -311,8 +316,8 @@ where
         Poll::Ready(Err(self.give_up(stop, wait.last.take())))
     }
 
-    /// Called while the service is not ready. Returns `Ready` with the reason once that has lasted
-    /// too long.
+    /// Limits the wait for readiness. Returns the reason to stop once the service has been unready
+    /// for too long.
     fn poll_unready(&self, mut timer: Pin<&mut Timer>, cx: &mut Context<'_>) -> Poll<Stop> {
         if !timer.is_armed() {
             let ready_max = *self.guard.shared().settings().get().ready_max;
@@ -327,13 +332,14 @@ where
 
     fn send(&mut self, mut service: S, mut request: Req) -> S::Future {
         let attempt = self.state.attempt();
-        let copy = self.guard.copy(attempt, &request, &self.replay);
+        let copy = self.guard.copy_request(attempt, &request, &self.replay);
         self.context.mark(&mut request, attempt);
-        self.guard.send();
+        self.guard.record_send();
         if self.state.may_have_run() {
             count_resend();
         }
-        // As for the first attempt. This future may be polled outside the caller's scope.
+        // Sets the task's context, as for the first attempt. This future may be polled outside the
+        // caller's deadline scope.
         let _deadline = enter_deadline(self.state.deadline());
         let _entered = enter_attempt(attempt);
         let sent = service.call(request);
@@ -341,12 +347,12 @@ where
         sent
     }
 
-    /// Adds the earlier attempts to a final rejection: whether they can have run, and the newest
-    /// failure. The caller reads the rejection as a statement about the whole call.
-    pub(super) fn complete_rejection(&mut self, error: S::Error) -> S::Error {
+    /// Updates a final rejection with whether an earlier attempt may have run, and with the latest
+    /// failure as its source. The caller reads the rejection as a statement about the whole call.
+    pub(super) fn add_earlier_attempts(&mut self, error: S::Error) -> S::Error {
         let was_retried = self.state.attempt().number() > 1;
         let Some(last) = error.rejection() else {
-            return self.hide_false_proof(error, was_retried);
+            return self.mark_possibly_executed(error, was_retried);
         };
         if !was_retried || last.is_forwarded() {
             return error;
@@ -355,20 +361,24 @@ where
         if last.executed() == Executed::No && self.state.may_have_run() {
             rejection = rejection.may_have_run();
         }
-        let is_news = |failed: &Arc<dyn StdError + Send + Sync>| {
-            let kind = failed.downcast_ref().map(Rejection::kind);
+        let adds_information = |last_failure: &Arc<dyn StdError + Send + Sync>| {
+            let kind = last_failure.downcast_ref().map(Rejection::kind);
             last.source().is_none() && kind != Some(last.kind())
         };
-        match self.failed.take().filter(is_news) {
-            Some(failed) if last.executed() == Executed::No => rejection.with_source(failed).into(),
-            Some(failed) => rejection.with_source(earlier_failure(&*failed)).into(),
+        match self.last_failure.take().filter(adds_information) {
+            Some(last_failure) if last.executed() == Executed::No => {
+                rejection.with_source(last_failure).into()
+            }
+            Some(last_failure) => rejection
+                .with_source(earlier_failure(&*last_failure))
+                .into(),
             None => rejection.into(),
         }
     }
 
-    /// Replaces an error of tower's layers that reports that nothing ran, if an earlier attempt may
-    /// have run.
-    fn hide_false_proof(&mut self, error: S::Error, was_retried: bool) -> S::Error {
+    /// Replaces an error that implies that the request did not run, if an earlier attempt may have
+    /// run. This covers tower's `Overloaded`, and a rejection inside a boxed error.
+    fn mark_possibly_executed(&mut self, error: S::Error, was_retried: bool) -> S::Error {
         if !was_retried || !self.state.may_have_run() {
             return error;
         }
@@ -393,7 +403,7 @@ where
             Err(self.guard.reject(kind, Executed::Unknown).into())
         });
         self.stop(why, &mut last);
-        // Only failures are retried, so the last result is one.
+        // Only failures are retried, so the last result is a failure.
         self.guard.close(End::Error);
         last
     }

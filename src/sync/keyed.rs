@@ -9,12 +9,13 @@ use std::time::Duration;
 use crate::sync::Lock;
 use crate::time::{self, Instant};
 
-/// Keeps one value for each key, for as long as the value matters.
+/// Keeps one value for each key, up to a capacity.
 ///
-/// - A value that was not used for its [`IDLE_AFTER`](AtRest::IDLE_AFTER) and that is at rest is
-///   dropped when its room is needed. The next use makes it anew, and the caller notices nothing.
+/// - If the table is full, it evicts values that are [`Evictable`] and were not used for
+///   [`IDLE_AFTER`](Evictable::IDLE_AFTER). The next use creates an equivalent value.
 /// - Any other value stays, so a flood of new keys cannot reset the state of known ones.
-/// - Keys without room share one value. A flood of keys then meets only its own limits.
+/// - Keys that do not fit share one value. A flood of keys then exhausts only the limits of that
+///   value.
 #[derive(Debug)]
 pub(crate) struct Keyed<V> {
     entries: Lock<Entries<V>>,
@@ -24,7 +25,7 @@ pub(crate) struct Keyed<V> {
 #[derive(Debug)]
 struct Entries<V> {
     values: HashMap<Arc<str>, Entry<V>>,
-    /// All keys, in the order in which their values are checked.
+    /// All keys, in the order in which their values are checked for eviction.
     order: VecDeque<Arc<str>>,
     capacity: usize,
 }
@@ -36,18 +37,18 @@ struct Entry<V> {
 }
 
 /// Decides whether an unused value can be dropped.
-pub(crate) trait AtRest {
+pub(crate) trait Evictable {
     /// How long a value must be unused before it is dropped. The default is longer than the windows
     /// of breakers and retry budgets, which are then empty.
     const IDLE_AFTER: Duration = Duration::from_secs(60);
 
     /// Returns true if a new value would act in the same way from `now` on.
-    fn is_at_rest(&self, now: Instant) -> bool;
+    fn is_evictable(&self, now: Instant) -> bool;
 }
 
-/// The values that are checked for each key without room. More than one, so that room appears
-/// faster than new keys come.
-const CHECKS: usize = 4;
+/// The number of values that are checked for eviction when a new key finds the table full. More
+/// than one, so that eviction is faster than new keys arrive.
+const EVICTION_CHECKS: usize = 4;
 
 /// The length of the longest host name with a port.
 const LONGEST_KEY: usize = 259;
@@ -64,8 +65,8 @@ pub(crate) fn short_key(key: &str) -> Cow<'_, str> {
     format!("{}~{hash:016x}", start.unwrap_or_default()).into()
 }
 
-impl<V: AtRest> Keyed<V> {
-    /// `shared` is for all keys without room.
+impl<V: Evictable> Keyed<V> {
+    /// Creates an empty table. `shared` is the value of all keys that do not fit.
     pub(crate) fn new(capacity: usize, shared: V) -> Self {
         let entries = Entries {
             values: HashMap::new(),
@@ -81,7 +82,8 @@ impl<V: AtRest> Keyed<V> {
     /// Returns the value of `key`. `make` creates it if there is none. A value stays while its
     /// caller holds it.
     ///
-    /// Returns `None` if there is no room, or if `make` does: use [`shared`](Self::shared) instead.
+    /// Returns `None` if the table is full, or if `make` returns `None`. Then use
+    /// [`shared`](Self::shared).
     pub(crate) fn get(&self, key: &str, make: impl FnOnce() -> Option<V>) -> Option<Arc<V>> {
         let now = time::now();
         // Declared before the locks, and so dropped after them.
@@ -91,18 +93,18 @@ impl<V: AtRest> Keyed<V> {
             if let Some(value) = entries.find(key, now) {
                 return Some(value);
             }
-            if !entries.has_room(now, &mut idle) {
+            if !entries.has_capacity(now, &mut idle) {
                 return None;
             }
         }
-        // Other keys need not wait for this.
+        // Created without the lock, so that other keys need not wait.
         let value = Arc::new(make()?);
         let mut entries = self.entries.lock();
         // Another thread may have been faster.
         if let Some(known) = entries.find(key, now) {
             return Some(known);
         }
-        if !entries.has_room(now, &mut idle) {
+        if !entries.has_capacity(now, &mut idle) {
             return None;
         }
         let key = Arc::<str>::from(key);
@@ -115,7 +117,7 @@ impl<V: AtRest> Keyed<V> {
         Some(value)
     }
 
-    /// Returns the value of the keys without room.
+    /// Returns the value of the keys that do not fit.
     pub(crate) const fn shared(&self) -> &Arc<V> {
         &self.shared
     }
@@ -129,19 +131,20 @@ impl<V: AtRest> Keyed<V> {
     }
 }
 
-impl<V: AtRest> Entries<V> {
+impl<V: Evictable> Entries<V> {
     fn find(&mut self, key: &str, now: Instant) -> Option<Arc<V>> {
         let entry = self.values.get_mut(key)?;
         entry.used = now;
         Some(Arc::clone(&entry.value))
     }
 
-    /// Moves a few idle values to `idle` if there is no room.
-    fn has_room(&mut self, now: Instant, idle: &mut Vec<Entry<V>>) -> bool {
+    /// Returns true if another key fits. If the table is full, it first evicts a few idle values
+    /// into `idle`.
+    fn has_capacity(&mut self, now: Instant, idle: &mut Vec<Entry<V>>) -> bool {
         if self.values.len() < self.capacity {
             return true;
         }
-        for _ in 0..CHECKS.min(self.order.len()) {
+        for _ in 0..EVICTION_CHECKS.min(self.order.len()) {
             let Some(key) = self.order.pop_front() else {
                 break;
             };
@@ -159,11 +162,11 @@ impl<V: AtRest> Entries<V> {
     }
 }
 
-impl<V: AtRest> Entry<V> {
+impl<V: Evictable> Entry<V> {
     fn is_idle(&self, now: Instant) -> bool {
         now.saturating_duration_since(self.used) >= V::IDLE_AFTER
             && Arc::strong_count(&self.value) == 1
-            && self.value.is_at_rest(now)
+            && self.value.is_evictable(now)
     }
 }
 
@@ -178,8 +181,8 @@ mod tests {
         is_busy: AtomicBool,
     }
 
-    impl AtRest for State {
-        fn is_at_rest(&self, _: Instant) -> bool {
+    impl Evictable for State {
+        fn is_evictable(&self, _: Instant) -> bool {
             !self.is_busy.load(Ordering::Relaxed)
         }
     }
@@ -217,7 +220,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_idle_values_make_room() {
+    async fn only_idle_values_are_evicted() {
         let keyed = keyed(3);
         let held = keyed.get("held", some).unwrap();
         let busy = keyed.get("busy", some).unwrap();

@@ -48,10 +48,10 @@ thread_local! {
     static IS_UNSHARDED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `make`, and gives all state that it makes one shard, on any number of processors.
+/// Runs `make`. All sharded state that it creates has only one shard, on any number of processors.
 ///
-/// This is for the services of one call and the stack of one key. Their calls share a lock or a
-/// reference count anyway, and each further shard costs a key 3 KB.
+/// This is for services that exist for one call, and for the stack of one key. Their calls share a
+/// lock or a reference count anyway, and each further shard costs 3 KB for each key.
 #[inline]
 pub(crate) fn unsharded<T>(make: impl FnOnce() -> T) -> T {
     struct Restore(bool);
@@ -126,8 +126,9 @@ impl<T> ShardedArc<T> {
         WeakShardedArc(Arc::downgrade(&self.0))
     }
 
-    /// Loads the memory of [`hold`](Self::hold) into the processor's cache, and returns the value.
-    pub(crate) fn preload(&self) -> &T {
+    /// Loads the memory that [`hold`](Self::hold) uses into the processor's cache, and returns the
+    /// value.
+    pub(crate) fn prefetch(&self) -> &T {
         let shard = own(&self.0.shards);
         black_box((Arc::strong_count(&shard.0), &**shard));
         self
@@ -262,10 +263,10 @@ mod tests {
     #[test]
     fn value_lives_until_last_handle_and_reference() {
         let value = Arc::new(7);
-        let spread = ShardedArc::new(Arc::clone(&value));
-        let (twin, held) = (spread.clone(), spread.hold());
+        let sharded = ShardedArc::new(Arc::clone(&value));
+        let (clone, held) = (sharded.clone(), sharded.hold());
         let again = held.clone();
-        drop((spread, twin));
+        drop((sharded, clone));
         assert_eq!((**held, **again, Arc::strong_count(&value)), (7, 7, 2));
         drop(held);
         assert_eq!(Arc::strong_count(&value), 2, "still held");
@@ -284,9 +285,9 @@ mod tests {
 
     #[test]
     fn each_thread_uses_its_own_reference_count() {
-        let spread = &ShardedArc::new(());
+        let sharded = &ShardedArc::new(());
         let count = || {
-            let [one, two] = [spread.hold(), spread.hold()];
+            let [one, two] = [sharded.hold(), sharded.hold()];
             assert!(Arc::ptr_eq(&one.0, &two.0));
             Arc::as_ptr(&one.0).addr()
         };

@@ -1,20 +1,20 @@
-//! The response future of a timeout, and the progress of an upload.
+//! The response future of a timeout.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use pin_project::{pin_project, pinned_drop};
 
 use crate::context::expire;
 use crate::error::{Rejection, StackError};
-use crate::sync::{Lock, ShardedRef};
-use crate::telemetry::Tally;
-use crate::time::{self, Instant, Timer};
+use crate::sync::ShardedRef;
+use crate::telemetry::CallGuard;
+use crate::time::{self, Timer};
 
 use super::layer::Shared;
-use super::policy::{BodyRead, Bounds, Check, EffectiveLimit, Expired, Upload};
+use super::policy::{Bounds, EffectiveLimit, Expired};
+use super::upload::{Progress, poll_upload};
 
 /// The response future of a [`Timeout`](super::Timeout).
 ///
@@ -30,29 +30,29 @@ pub struct ResponseFuture<F> {
 #[pin_project(project = StateProjection)]
 #[derive(Debug)]
 enum State<F> {
-    Called(#[pin] Call<F>),
+    Called(#[pin] RunningCall<F>),
     Rejected(Option<Rejection>),
 }
 
-/// Field order matters: `inner` is dropped first, so the call is counted after its inner future is
-/// gone.
+/// A call that has reached the inner service. Field order matters: `inner` is dropped first, so the
+/// call is counted after its inner future is gone.
 #[pin_project(PinnedDrop)]
 #[derive(Debug)]
-struct Call<F> {
+struct RunningCall<F> {
     #[pin]
     inner: F,
     /// Armed at the first pending poll.
     #[pin]
     timer: Timer,
     phase: Phase,
-    tally: Tally<Shared, ShardedRef<Shared>>,
+    call_guard: CallGuard<Shared, ShardedRef<Shared>>,
 }
 
 #[derive(Debug)]
 enum Phase {
     Unpolled(Bounds),
     Pending(EffectiveLimit),
-    /// The request is being uploaded, which can move the end of the call.
+    /// The request body is being uploaded. Its progress determines when the call times out.
     Uploading(Arc<Progress>),
 }
 
@@ -70,28 +70,32 @@ impl Phase {
 
 impl<F> ResponseFuture<F> {
     pub(super) const fn new(
-        tally: Tally<Shared, ShardedRef<Shared>>,
+        call_guard: CallGuard<Shared, ShardedRef<Shared>>,
         bounds: Bounds,
         inner: F,
     ) -> Self {
-        Self::called(tally, Phase::Unpolled(bounds), inner)
+        Self::called(call_guard, Phase::Unpolled(bounds), inner)
     }
 
     pub(super) const fn uploading(
-        tally: Tally<Shared, ShardedRef<Shared>>,
+        call_guard: CallGuard<Shared, ShardedRef<Shared>>,
         progress: Arc<Progress>,
         inner: F,
     ) -> Self {
-        Self::called(tally, Phase::Uploading(progress), inner)
+        Self::called(call_guard, Phase::Uploading(progress), inner)
     }
 
-    const fn called(tally: Tally<Shared, ShardedRef<Shared>>, phase: Phase, inner: F) -> Self {
+    const fn called(
+        call_guard: CallGuard<Shared, ShardedRef<Shared>>,
+        phase: Phase,
+        inner: F,
+    ) -> Self {
         Self {
-            state: State::Called(Call {
+            state: State::Called(RunningCall {
                 inner,
                 timer: Timer::unarmed(),
                 phase,
-                tally,
+                call_guard,
             }),
         }
     }
@@ -121,12 +125,12 @@ where
             StateProjection::Called(call) => {
                 let call = call.project();
                 if let Poll::Ready(result) = call.inner.poll(cx) {
-                    call.tally.answered(&result);
+                    call.call_guard.record_result(&result);
                     // Drops the inner future before the caller gets the result.
                     state.set(State::Rejected(None));
                     return Poll::Ready(result);
                 }
-                ready!(poll_expiry(call.timer, call.phase, call.tally, cx))
+                ready!(poll_expiry(call.timer, call.phase, call.call_guard, cx))
             }
             StateProjection::Rejected(rejection) => rejection.take().expect("polled after ready"),
         };
@@ -138,7 +142,8 @@ impl<F> State<F> {
     /// Drops the inner future of a rejected call, and returns the rejection.
     #[cold]
     fn end_with(mut self: Pin<&mut Self>, rejection: Rejection) -> Rejection {
-        // A balancer counts this drop as a failure of the endpoint.
+        // Marks the drop below as caused by a timeout, so that an inner load balancer counts it as
+        // a failure of the endpoint.
         let _expired = rejection.limit_and_elapsed().map(|(_, it)| expire(it));
         self.set(Self::Rejected(None));
         rejection
@@ -149,7 +154,7 @@ impl<F> State<F> {
 fn poll_expiry(
     mut timer: Pin<&mut Timer>,
     phase: &mut Phase,
-    tally: &mut Tally<Shared, ShardedRef<Shared>>,
+    call_guard: &mut CallGuard<Shared, ShardedRef<Shared>>,
     cx: &mut Context<'_>,
 ) -> Poll<Rejection> {
     let expired = ready!(match phase {
@@ -159,14 +164,14 @@ fn poll_expiry(
             // Arm the timer before the call counts as pending: without a tokio runtime, this
             // panics.
             timer.as_mut().arm("timeout", limit.ends(now));
-            tally.pending.increment(1.0);
+            call_guard.pending.increment(1.0);
             *phase = Phase::Pending(limit);
             poll_limit(timer, limit, cx)
         }
         Phase::Pending(limit) => poll_limit(timer, *limit, cx),
-        Phase::Uploading(progress) => poll_upload(timer, progress, tally, cx),
+        Phase::Uploading(progress) => poll_upload(timer, progress, call_guard, cx),
     });
-    let rejection = tally
+    let rejection = call_guard
         .reject(expired.kind, expired.executed)
         .with_limit(expired.limit, expired.elapsed);
     Poll::Ready(match expired.message {
@@ -189,84 +194,11 @@ fn poll_limit(
     Poll::Ready(limit.expire(ends, time::now()))
 }
 
-/// Checks whether a pending upload has expired. The progress is read again each time the timer
-/// fires.
-#[cold]
-fn poll_upload(
-    mut timer: Pin<&mut Timer>,
-    progress: &Progress,
-    shared: &Shared,
-    cx: &mut Context<'_>,
-) -> Poll<Expired> {
-    if progress.is_pending() {
-        ready!(timer.as_mut().poll_fired(cx));
-    } else {
-        // Increment the gauge before `check`, which marks the call as pending.
-        shared.pending.increment(1.0);
-    }
-    loop {
-        match progress.check() {
-            Check::End(expired) => return Poll::Ready(expired),
-            Check::Again(at) => timer.as_mut().arm("timeout", at),
-        }
-        ready!(timer.as_mut().poll_fired(cx));
-    }
-}
-
 #[pinned_drop]
-impl<F> PinnedDrop for Call<F> {
+impl<F> PinnedDrop for RunningCall<F> {
     fn drop(self: Pin<&mut Self>) {
         if self.phase.is_pending() {
-            self.tally.pending.decrement(1.0);
+            self.call_guard.pending.decrement(1.0);
         }
-    }
-}
-
-/// The progress of an upload. The request body reports it, and the response future reads it.
-///
-/// The lock is held for a few instructions, once per piece of the body.
-#[derive(Debug)]
-pub(crate) struct Progress {
-    upload: Lock<Upload>,
-}
-
-impl Progress {
-    pub(super) fn new(bounds: Bounds, idle: Duration) -> Arc<Self> {
-        let upload = Lock::new(Upload::new(bounds, idle));
-        Arc::new(Self { upload })
-    }
-
-    /// Records that the transport took a piece of the body.
-    pub(crate) fn piece(&self) {
-        self.set(BodyRead::Piece);
-    }
-
-    /// Records that the transport waits for data that the sender has not provided yet.
-    pub(crate) fn wait_for_sender(&self) {
-        let now = time::now();
-        let mut upload = self.upload.lock();
-        if !matches!(upload.read, BodyRead::WaitingForSender(_)) {
-            upload.read = BodyRead::WaitingForSender(now);
-        }
-    }
-
-    /// Records that the transport needs no more of the body.
-    pub(crate) fn end(&self) {
-        self.set(BodyRead::Finished);
-    }
-
-    fn set(&self, read: fn(Instant) -> BodyRead) {
-        let now = time::now();
-        self.upload.lock().read = read(now);
-    }
-
-    fn check(&self) -> Check {
-        let now = time::now();
-        self.upload.lock().check(now)
-    }
-
-    /// Returns true if the call has been pending.
-    fn is_pending(&self) -> bool {
-        self.upload.lock().is_pending()
     }
 }

@@ -1,6 +1,5 @@
 //! The timeout service, and the source of its limits.
 
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -9,22 +8,21 @@ use tower::Service;
 use crate::context::{Ambient, CallContext};
 use crate::error::{Executed, Kind, StackError};
 use crate::sync::ShardedArc;
-use crate::telemetry::Tally;
+use crate::telemetry::CallGuard;
 use crate::time;
 
 use super::ResponseFuture;
-use super::future::Progress;
 use super::layer::Shared;
 use super::policy::Bounds;
 
 /// Ends calls that take too long. Created by [`TimeoutLayer`](super::TimeoutLayer).
 #[derive(Clone, Debug)]
 // If `S::Error` cannot hold rejections, a call of a `Service` method fails to compile. The compiler
-// then quotes the next line, and gives no other hint at the cause.
+// then quotes the next line, so the comment on that line shows the user the fix.
 pub struct Timeout<S, L = Fixed, X = Ambient> /* needs S::Error: StackError (add error::layer() innermost) */
 {
-    inner: S,
-    shared: ShardedArc<Shared>,
+    pub(super) inner: S,
+    pub(super) shared: ShardedArc<Shared>,
     limits: L,
     context: X,
 }
@@ -44,7 +42,7 @@ impl<S, L, X> Timeout<S, L, X> {
 
     /// Returns the limits of a call, or `None` if the caller's deadline has passed.
     #[inline]
-    fn bounds<Req>(&self, request: &Req) -> Option<Bounds>
+    pub(super) fn bounds<Req>(&self, request: &Req) -> Option<Bounds>
     where
         L: Limit<Req>,
         X: CallContext<Req>,
@@ -65,13 +63,9 @@ impl<S, L, X> Timeout<S, L, X> {
         Some(Bounds::new(limit, deadline))
     }
 
-    pub(crate) const fn inner_mut(&mut self) -> &mut S {
-        &mut self.inner
-    }
-
-    /// Calls the inner service with the request that `send` returns.
+    /// Converts the request with `send`, and calls the inner service with the result.
     #[inline]
-    pub(crate) fn call_as<Req, Sent>(
+    pub(crate) fn call_mapped<Req, Sent>(
         &mut self,
         request: Req,
         send: impl FnOnce(Req) -> Sent,
@@ -82,39 +76,17 @@ impl<S, L, X> Timeout<S, L, X> {
         X: CallContext<Req>,
     {
         let _deadline = self.shared.stack_deadline.enter();
-        let mut tally = Tally::by(&*self.shared);
+        let mut call_guard = CallGuard::start(&*self.shared);
         let Some(bounds) = self.bounds(&request) else {
-            return ResponseFuture::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
+            return ResponseFuture::rejected(
+                call_guard.reject(Kind::DeadlineExceeded, Executed::No),
+            );
         };
         ResponseFuture::new(
-            tally.hand_to(self.shared.hold()),
+            call_guard.into_owned(self.shared.hold()),
             bounds,
             self.inner.call(send(request)),
         )
-    }
-
-    /// Calls the inner service with an upload. Its body reports the progress.
-    pub(crate) fn upload<Req, Sent>(
-        &mut self,
-        request: Req,
-        idle: Duration,
-        send: impl FnOnce(Req, Arc<Progress>) -> Sent,
-    ) -> ResponseFuture<S::Future>
-    where
-        S: Service<Sent>,
-        L: Limit<Req>,
-        X: CallContext<Req>,
-    {
-        let _deadline = self.shared.stack_deadline.enter();
-        let mut tally = Tally::by(&*self.shared);
-        let Some(bounds) = self.bounds(&request) else {
-            return ResponseFuture::rejected(tally.reject(Kind::DeadlineExceeded, Executed::No));
-        };
-        let (is_enabled, _) = self.shared.settings();
-        let progress = Progress::new(bounds, if is_enabled { idle } else { Duration::MAX });
-        let tally = tally.hand_to(self.shared.hold());
-        let inner = self.inner.call(send(request, Arc::clone(&progress)));
-        ResponseFuture::uploading(tally, progress, inner)
     }
 }
 
@@ -136,7 +108,7 @@ where
 
     #[inline]
     fn call(&mut self, request: Req) -> Self::Future {
-        self.call_as(request, |request| request)
+        self.call_mapped(request, |request| request)
     }
 }
 

@@ -173,8 +173,8 @@ async fn missing_permission_fails_at_once() {
         let send = |_, _| pending::<std::io::Result<_>>();
         LeaderElection::among("invoices", ["a"], "a", folder, send).map(drop)
     };
-    let cases: [(&dyn Fn(&Path) -> _, _, _); 6] = [
-        (&in_folder, "invoices", 0o555),
+    let cases = [
+        (&in_folder as &dyn Fn(&Path) -> _, "invoices", 0o555),
         (&in_folder, "invoices/tokens.lock", 0o444),
         (&in_folder, "invoices/tokens", 0o200),
         (&among, "", 0o555),
@@ -194,6 +194,13 @@ async fn missing_permission_fails_at_once() {
         assert!(text.contains("Permission denied"), "{text}");
         create(&folder.0).unwrap();
     }
+
+    let folder = Folder::new();
+    let mut lease = folder.lease();
+    let left_by_a_crash = folder.0.join("invoices/tokens.new");
+    fs::write(&left_by_a_crash, b"").unwrap();
+    set_mode(&left_by_a_crash, 0o444);
+    lease.acquire(None).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

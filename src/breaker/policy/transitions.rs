@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use crate::breaker::half_open::HalfOpen;
-use crate::breaker::open_duration::{BadResult, backoff_duration, open_duration, trip_duration};
+use crate::breaker::open_duration::{FailedOrSlow, backoff_duration, open_duration, trip_duration};
 use crate::breaker::opening::CallStats;
 use crate::breaker::ramp::Ramp;
 use crate::breaker::state::{Cause, Opened, State, Transition};
+use crate::failure_history::{FailureExpiry, TTL_FROM_END};
 use crate::time::{self, Instant};
-use crate::verdict::{Expiry, QUIET};
 
 use super::{CircuitState, Policy, Probing};
 
 impl Policy {
+    /// Records that the circuit opens with the next transition.
     pub(super) const fn begin_probing(&mut self, outage_since: Option<Instant>) {
         self.probing = Some(Probing {
             since: self.epoch.next(),
@@ -21,47 +22,56 @@ impl Policy {
         });
     }
 
-    pub(super) fn begin_probation(&mut self, due: Instant) -> Transition {
-        let hang_after = backoff_duration(&self.config, self.failed_probations);
+    pub(super) fn enter_half_open(&mut self, due: Instant) -> Transition {
+        let hang_after = backoff_duration(&self.config, self.failed_half_opens);
         let half_open = HalfOpen::new(&self.config, hang_after, due);
         self.enter(CircuitState::HalfOpen(Box::new(half_open)), None)
     }
 
     pub(super) fn close(&mut self, now: Instant) -> Transition {
-        self.failed_probations = 0;
-        self.expiry = Expiry::default();
+        self.failed_half_opens = 0;
+        self.expiry = FailureExpiry::default();
         let floor = self.config.ramp_floor;
         let ramp = self.config.ramp.map(|length| Ramp::new(now, length, floor));
         self.enter(CircuitState::Closed(ramp), None)
     }
 
-    /// Closes a circuit whose bad results expired at this instant. A ramp has run since then.
-    pub(super) fn lapse(&mut self, at: Instant) -> Transition {
-        self.evidence.forget_run();
-        Transition {
-            is_lapse: true,
-            ..self.close(at)
-        }
-    }
-
-    pub(super) fn reopen(&mut self, now: Instant, bad: Option<BadResult>, draw: u64) -> Transition {
-        self.failed_probations = self.failed_probations.saturating_add(1);
-        let bad = bad.unwrap_or_default();
-        let duration = self.open_duration(bad, now, draw);
-        match trip_duration(&self.config, bad) {
+    /// Opens the circuit again after a failed half-open period.
+    pub(super) fn reopen(
+        &mut self,
+        now: Instant,
+        failed_or_slow: Option<FailedOrSlow>,
+        random: u64,
+    ) -> Transition {
+        self.failed_half_opens = self.failed_half_opens.saturating_add(1);
+        let failed_or_slow = failed_or_slow.unwrap_or_default();
+        let duration = self.open_duration(failed_or_slow, now, random);
+        match trip_duration(&self.config, failed_or_slow) {
             // A short requested time must not shorten the doubled open duration.
             Some(retry_after) => self.open(now, duration.max(retry_after), Cause::Pushback),
             None => self.open(now, duration, Cause::Probation),
         }
     }
 
-    pub(super) fn open_duration(&self, bad: BadResult, now: Instant, draw: u64) -> Duration {
+    pub(super) fn open_duration(
+        &self,
+        failed_or_slow: FailedOrSlow,
+        now: Instant,
+        random: u64,
+    ) -> Duration {
         let outage = self.outage(now);
-        open_duration(&self.config, self.failed_probations, bad, outage, draw)
+        open_duration(
+            &self.config,
+            self.failed_half_opens,
+            failed_or_slow,
+            outage,
+            random,
+        )
     }
 
     pub(super) fn open(&mut self, now: Instant, duration: Duration, cause: Cause) -> Transition {
-        self.expiry.extend(now, duration.saturating_add(QUIET));
+        self.expiry
+            .extend(now, duration.saturating_add(TTL_FROM_END));
         let until = time::after(now, duration);
         let duration = until.map(|_| duration);
         if matches!(cause, Cause::Pushback | Cause::Handle) {
@@ -70,6 +80,7 @@ impl Policy {
         self.enter(CircuitState::Open(until), Some(Opened { cause, duration }))
     }
 
+    /// Sets the state and begins a new epoch.
     pub(super) fn enter(&mut self, state: CircuitState, opened: Option<Opened>) -> Transition {
         let from = self.phase().mode.state();
         if !matches!(from, State::Open | State::HalfOpen) {
@@ -87,7 +98,7 @@ impl Policy {
             to: self.phase().mode.state(),
             epoch: self.epoch,
             opened,
-            is_lapse: false,
+            is_after_expiry: false,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The state that callers see while the circuit is in trial.
+//! The state that callers see during a dry run.
 //!
 //! The state machine runs as usual. But all calls pass, so metrics, logs and watches show a closed
 //! circuit.
@@ -11,9 +11,9 @@ use crate::time::Instant;
 use super::{CircuitState, Policy};
 
 impl Policy {
-    /// Returns true if calls pass that the circuit would reject. An operator who opens the circuit
-    /// by the handle means it, so that suspends the trial.
-    pub(in crate::breaker) fn is_trial(&self) -> bool {
+    /// Returns true if a dry run is in effect. It is suspended while the handle holds the circuit
+    /// open, because that is a manual override.
+    pub(in crate::breaker) fn is_dry_run(&self) -> bool {
         let is_held_open = match self.state {
             CircuitState::ForcedOpen => true,
             CircuitState::Open(_) => self.last_cause == Some(Cause::Handle),
@@ -23,18 +23,18 @@ impl Policy {
     }
 
     /// Returns the state as callers see it.
-    pub(in crate::breaker) fn shown_state(&self) -> State {
+    pub(in crate::breaker) fn visible_state(&self) -> State {
         match self.phase().mode.state() {
-            State::Open | State::HalfOpen if self.is_trial() => State::Closed,
+            State::Open | State::HalfOpen if self.is_dry_run() => State::Closed,
             state => state,
         }
     }
 
-    /// Begins a new epoch if a trial has begun or ended while the circuit rejects calls. Watches
-    /// and the log follow only new epochs. The open duration stays, and probes in flight
-    /// still count.
-    pub(in crate::breaker) fn switch_trial(&mut self, now: Instant) -> Option<Transition> {
-        if self.shown == self.shown_state() {
+    /// Begins a new epoch if a dry run has begun or ended while the circuit is open or half-open.
+    /// Watches and the log report a change only if it has a new epoch. The open duration stays, and
+    /// probes in flight still count.
+    pub(in crate::breaker) fn switch_dry_run(&mut self, now: Instant) -> Option<Transition> {
+        if self.last_visible == self.visible_state() {
             return None;
         }
         let until = match self.state {
@@ -45,7 +45,8 @@ impl Policy {
             }
         };
         let opened = Opened {
-            // The handle's open duration is over, so its cause must not suspend a trial again.
+            // The open duration that the handle set is over. Keeping `Cause::Handle` would suspend
+            // the dry run again.
             cause: self
                 .last_cause
                 .filter(|cause| *cause != Cause::Handle)
@@ -56,7 +57,7 @@ impl Policy {
     }
 
     /// Converts the latest transitions to those that callers see.
-    pub(in crate::breaker) fn show(
+    pub(in crate::breaker) fn visible_transitions(
         &mut self,
         transitions: [Option<Transition>; 2],
     ) -> [Option<Transition>; 2] {
@@ -64,21 +65,21 @@ impl Policy {
         let (Some(first), Some(last)) = (first.or(second), second.or(first)) else {
             return transitions;
         };
-        let to = self.shown_state();
-        let from = mem::replace(&mut self.shown, to);
-        if self.is_trial() && from == to {
+        let to = self.visible_state();
+        let from = mem::replace(&mut self.last_visible, to);
+        if self.is_dry_run() && from == to {
             return [None, None];
         }
-        if !self.is_trial() && from == first.from {
+        if !self.is_dry_run() && from == first.from {
             return transitions;
         }
-        let shown = Transition {
+        let visible = Transition {
             from,
             to,
             epoch: last.epoch,
             opened: last.opened.filter(|_| !to.admits()),
-            is_lapse: false,
+            is_after_expiry: false,
         };
-        [None, Some(shown)]
+        [None, Some(visible)]
     }
 }
