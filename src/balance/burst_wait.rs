@@ -1,4 +1,4 @@
-//! Lets a burst wait for the few calls that test failed checks.
+//! Makes a burst of calls wait while a few calls test the endpoints whose health checks fail.
 //!
 //! Without the wait, the burst would either overload the endpoints that pass their checks, or send
 //! a full share of calls to those that are down.
@@ -11,17 +11,18 @@ use crate::time::{self, Instant};
 use super::member::Member;
 use super::policy::Policy;
 
-/// Each wait is this much longer than the calls are expected to take.
+/// A burst waits this much longer than its test calls are expected to take.
 const WAIT_MARGIN: Duration = Duration::from_millis(10);
-/// The longest wait. It also applies until the first latency has been measured.
+/// The longest wait of a burst for its test calls. It also applies until the first latency has been
+/// measured.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 /// Calls that are spread over a longer time are not a burst, and need not wait.
 const BURST_WINDOW: Duration = Duration::from_secs(1);
 /// A waiting call checks for test results at this interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A round of tests, with one call to each suspect endpoint. Once those are sent, all other calls
-/// wait.
+/// A round of test calls, one to each of the untested endpoints whose health checks fail. Once
+/// those calls are sent, all other calls wait.
 #[derive(Debug)]
 pub(super) struct BurstWait {
     ids: Vec<u32>,
@@ -89,7 +90,8 @@ impl Policy {
         let is_current = waited < wait.saturating_add(BURST_WINDOW);
         let burst_wait = self.burst_wait.take()?;
         if is_current && is_pending && has_success {
-            // If one check is wrong, the others probably are too.
+            // A test call has succeeded, so the failed checks of the other tested endpoints are
+            // probably wrong too.
             let is_tested = |member: &&mut Member| burst_wait.ids.contains(&member.id);
             for member in self.members.iter_mut().filter(is_tested) {
                 member.check_state.override_checks(now);

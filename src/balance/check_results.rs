@@ -53,18 +53,19 @@ pub(super) struct Exclusions {
 enum Confirmation {
     #[default]
     Untested,
-    /// The endpoint has had calls since this instant despite its checks, because the balancer needs
-    /// it.
+    /// The endpoint has had calls since this instant despite its failed checks, because the
+    /// balancer needs its capacity.
     Needed(Instant),
-    /// Its calls fail too.
+    /// Real calls to the endpoint fail too.
     Confirmed,
     /// A call has succeeded, so the checks are wrong.
     Refuted,
 }
 
 impl CheckState {
-    /// The first result and `NotReady` count at once. Other results must agree `threshold` times.
-    /// `is_busy` is true if the endpoint has calls in flight.
+    /// Records the result of a check. The first result and `NotReady` count at once. Other results
+    /// change the health state after `threshold` consecutive ones. `is_busy` is true if the
+    /// endpoint has calls in flight.
     fn record(&mut self, check_result: CheckResult, threshold: u32, is_busy: bool, now: Instant) {
         let is_not_ready = check_result == CheckResult::NotReady;
         let is_certain = !self.has_result() || is_not_ready;
@@ -172,7 +173,7 @@ impl Policy {
         threshold: u32,
         now: Instant,
     ) -> Option<()> {
-        // A check may end after the task that has started it.
+        // Ignores the result of a check that ends after the check task has stopped.
         self.has_active_checks.then_some(())?;
         let moment = self.moment(now);
         let (member, tier) = self.member_and_tier(index)?;

@@ -37,8 +37,8 @@ pub trait Route<E, Req, K> {
         result: ResultOf<Self::Service, Req>,
     ) -> (ResultOf<Self::Service, Req>, Outcome);
 
-    /// Attaches the notes to a response, and returns its status and whether it is an error
-    /// response.
+    /// Attaches the extensions in `notes` to a response. Returns its status and whether it is an
+    /// error response.
     fn inspect(
         classify: &K,
         response: &mut ResponseOf<Self::Service, Req>,
@@ -85,7 +85,7 @@ pub struct ResponseFuture<E, Req, K, R: Route<E, Req, K>> {
     key: Option<u64>,
     seed: u64,
     deadline: Deadline,
-    /// Last, so that the attempt is dropped before it is counted.
+    /// The last field, so that the attempt's future is dropped before the attempt is counted.
     call: Call<E>,
 }
 
@@ -217,7 +217,7 @@ fn attempt_outcome(outcome: Outcome, is_response: bool) -> AttemptOutcome {
     }
 }
 
-/// Reports an attempt once, however it ends.
+/// Reports an attempt's outcome to the pool once, however the attempt ends.
 struct Call<E> {
     guard: CallGuard<Pool<E>>,
     picked: Option<Picked>,

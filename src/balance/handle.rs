@@ -127,7 +127,7 @@ pub struct EndpointSnapshot {
     in_flight: u32,
     calls: u64,
     failures: u64,
-    /// In seconds.
+    /// The endpoint's estimated mean latency, in seconds.
     latency: f64,
 }
 

@@ -29,23 +29,23 @@ use super::choice::{CallRng, Candidates};
 use super::member::{Listing, Member, Moment, State};
 use super::tier::Tier;
 
-/// The time between two steps of a slow start.
+/// The time between two increases of an endpoint's share of the calls during its slow start.
 const RAMP_STEP: Duration = Duration::from_millis(100);
 
 /// An attempt that needs an endpoint.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PickRequest {
-    /// The hash of its key.
+    /// The hash of the request's sticky key.
     pub(super) key: Option<u64>,
     pub(super) tried: TriedEndpoints,
-    /// Random bits.
+    /// The seed for the random choices of this attempt.
     pub(super) seed: u64,
 }
 
 /// The endpoint of an attempt. It must be returned to [`Policy::finish`] once.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ticket {
-    /// The position of the endpoint in the list at that time.
+    /// The position of the endpoint in the list when the attempt began.
     pub(super) index: usize,
     pub(super) id: u32,
     pub(super) epoch: u32,
@@ -83,14 +83,15 @@ pub(super) struct Policy {
     /// All attempts so far, divided by the number of endpoints.
     rounds: f64,
     latest_id: u32,
-    /// The time of the next step of a slow start.
+    /// The time at which the endpoints in a slow start next get a larger share of the calls.
     step_at: Option<Instant>,
-    /// `Some` if an endpoint may have been ejected or restored. The reader resets it.
+    /// `Some` if an endpoint may have been ejected or restored. The pool takes the value when it
+    /// logs the changes.
     pub(super) changed_at: Option<Instant>,
     /// Set when a call finds no other call in flight. The next success clears it.
     pub(super) may_be_burst: bool,
     pub(super) burst_wait: Option<BurstWait>,
-    /// Calls do not wait for another test of the checks before this instant.
+    /// No new [`BurstWait`] begins before this instant.
     pub(super) next_burst_wait: Option<Instant>,
     /// True if a serving endpoint has failed, and no avoided endpoint was tested since.
     pub(super) has_new_failure: bool,
@@ -130,7 +131,7 @@ impl Policy {
         }
     }
 
-    /// Returns the position of an endpoint, which is probably `hint`.
+    /// Returns the position of the endpoint with this id. Tries the position `hint` first.
     pub(super) fn find(&self, id: u32, hint: usize) -> Option<usize> {
         match self.members.get(hint) {
             Some(member) if member.id == id => Some(hint),
@@ -260,7 +261,7 @@ impl Policy {
         } else {
             self.pick_first(request, &mut rng, now)?
         };
-        // The result of a test counts, even if the attempt is a retry.
+        // If the attempt tests an avoided endpoint, its result counts even if it is a retry.
         let tested = self.choose_endpoint_to_test(index, request.tried, now);
         let is_retry = is_retry && tested.is_none();
         let index = tested.unwrap_or(index);
@@ -268,7 +269,8 @@ impl Policy {
         let is_tried_in_tier = |member: &Member| member.listing.tier == number && is_tried(member);
         let enters_last_tier =
             is_retry && number >= self.last_tier && !self.members.iter().any(is_tried_in_tier);
-        // Retries do not count. Otherwise those of one burst could make a tier look unused.
+        // Retries do not count as calls. Otherwise the retries of one burst could make a tier look
+        // unused.
         self.calls = self.calls.saturating_add((!is_retry).into());
         self.rounds += 1.0 / f64::from(u32::try_from(self.members.len()).ok()?);
         let member = self.members.get_mut(index)?;

@@ -23,7 +23,8 @@ use super::{BalanceConfig, Endpoint, EndpointName, Endpoints};
 /// The endpoints of a balancer. `E` is the service or the URL of one.
 pub struct Pool<E> {
     pub(super) shared: Arc<Shared>,
-    /// In the order of the policy's list. Read and replaced only under the lock of the state.
+    /// The service or URL of each endpoint, in the order of `Policy::members`. Read and replaced
+    /// only under the lock of the state.
     services: Settings<Vec<Lock<E>>>,
     pub(super) lookups: Task,
     pub(super) checks: Task,
@@ -60,9 +61,9 @@ pub(super) struct State {
     pub(super) policy: Policy,
     pub(super) stats: StatsList,
     /// True if the list comes from DNS or has been replaced. A weight may then name an endpoint
-    /// that is not listed yet.
+    /// that the balancer does not have yet.
     pub(super) is_dynamic: bool,
-    /// The error of the last lookup.
+    /// The error of the last DNS lookup.
     pub(super) lookup_error: Option<String>,
     has_warned_of_classifier: bool,
 }
@@ -99,7 +100,7 @@ impl<E> Pool<E> {
         Ok(pool)
     }
 
-    /// Replaces a list that the pool already has.
+    /// Replaces the pool's endpoints after its creation, and sets `is_dynamic`.
     pub(super) fn replace(
         &self,
         endpoints: impl IntoIterator<Item = Endpoint<E>>,

@@ -95,7 +95,8 @@ impl StatsList {
         let mut changes = Vec::new();
         for (endpoint_stats, member) in self.each.iter_mut().zip(&policy.members) {
             changes.extend(endpoint_stats.track_ejection(member, now));
-            // If the checks fail everywhere, a single warning reports that.
+            // If all endpoints fail their checks, a single warning replaces those for each
+            // endpoint.
             changes.extend(
                 endpoint_stats
                     .track_check(member)

@@ -6,8 +6,9 @@ use std::sync::{Arc, Weak};
 use crate::failure_history::{TTL_FROM_END, TTL_FROM_START};
 use crate::time::Instant;
 
-/// All old streams together count as at most this many calls. Most are idle subscriptions, which
-/// pile up on the endpoints that have not failed. A few may still be long-running work.
+/// All streams older than [`TTL_FROM_START`] together count as at most this many calls. Most are
+/// idle subscriptions, which pile up on the endpoints that have not failed. A few may still be
+/// long-running work.
 const MAX_OLD_STREAM_LOAD: u32 = 2;
 
 /// The streams, in groups by the time of their request. The newest group is the first.

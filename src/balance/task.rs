@@ -27,8 +27,8 @@ impl Task {
         self.work.get().is_some()
     }
 
-    /// Starts the task unless it is running. Calls invoke this again, because a balancer can be
-    /// created outside a runtime, or outlive one.
+    /// Starts the task unless it is running. Calls through the balancer invoke this again, because
+    /// a balancer can be created outside a runtime, or outlive one.
     pub(super) fn start(&self) {
         if let (Some(work), Ok(runtime)) = (self.work.get(), Handle::try_current()) {
             let mut running = self.running.lock();

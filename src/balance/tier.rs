@@ -18,7 +18,8 @@ const MIN_LATENCY_SAMPLES: f64 = 10.0;
 /// overprovisioning factor of Envoy.
 const HEADROOM: f64 = 1.4;
 
-/// A failure streak is put down to chance if it is more probable than this.
+/// A failure streak counts as chance if its probability at the tier's failure rate is at least
+/// this.
 const FALSE_POSITIVE_RATE: f64 = 0.0001;
 
 /// The number of calls between two probes in a tier. It begins at the start of the range, and
@@ -34,7 +35,8 @@ pub(super) struct Tier {
     pub(super) ejected: u32,
     /// The share of the calls that stay in this tier, if there is a next one.
     pub(super) share: f64,
-    /// The next probe waits for this instant, and for this number of calls.
+    /// The next probe of an ejected endpoint waits until `probe_at`, and for `calls_until_probe`
+    /// calls.
     pub(super) probe_at: Option<Instant>,
     pub(super) calls_until_probe: u32,
     pub(super) in_flight: u32,
@@ -42,7 +44,7 @@ pub(super) struct Tier {
     /// The mean duration of successes, in seconds. Zero before the first one.
     pub(super) latency: f64,
     /// The lowest mean latency since the checks excluded an endpoint. A queue raises the current
-    /// mean, so that cannot be the baseline.
+    /// mean, so the current mean cannot be the baseline.
     unqueued_latency: Option<f64>,
     /// The key of the last call that exceeded a quota.
     pub(super) limited_key: Option<u64>,
@@ -147,8 +149,8 @@ impl Tier {
         self.consecutive_failures = 0;
     }
 
-    /// If nothing has succeeded since a hung call began, the calls in flight count as hung too.
-    /// Waiting for their timeouts would send their retries to this tier again.
+    /// Records a failure. If nothing has succeeded since a hung call began, the calls in flight
+    /// count as hung too. Waiting for their timeouts would send their retries to this tier again.
     pub(super) fn record_failure(&mut self, has_hung: bool, began: Instant) {
         if has_hung && self.last_success < Some(began) {
             self.consecutive_failures = self.consecutive_failures.max(self.in_flight);
@@ -157,7 +159,8 @@ impl Tier {
         self.consecutive_failures = self.consecutive_failures.saturating_add(1);
     }
 
-    /// Retracts one failure.
+    /// Stops counting one failure against this tier, because the request failed in the last tier
+    /// too.
     pub(super) fn retract_failure(&mut self) {
         self.retracted_share = (self.retracted_share + SAMPLE_WEIGHT).min(self.failure_share);
         self.consecutive_failures = self.consecutive_failures.saturating_sub(1);

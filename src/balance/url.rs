@@ -21,7 +21,7 @@ pub struct BaseUrl(Arc<Base>);
 struct Base {
     scheme: Scheme,
     authority: Authority,
-    /// Without a slash at its end.
+    /// The path prefix, without a slash at its end.
     prefix: String,
 }
 
@@ -82,7 +82,8 @@ impl Base {
         })
     }
 
-    /// Returns `None` if the result is too long for a URL.
+    /// Appends the path and query of `uri` to this base. Returns `None` if the result is too long
+    /// for a URL.
     fn join(&self, uri: &Uri) -> Option<Uri> {
         let own = || without_parents(uri.path());
         let path = match (uri.path_and_query(), uri.query()) {
@@ -155,7 +156,8 @@ impl<S: Service<Request<B>>, B> Service<Request<B>> for Via<S> {
     }
 
     fn call(&mut self, mut request: Request<B>) -> S::Future {
-        // The default has no host, so the client returns an error and sends nothing.
+        // If the URL is too long, the default `Uri` is used. It has no host, so the client returns
+        // an error and sends nothing.
         *request.uri_mut() = self.base.0.join(request.uri()).unwrap_or_default();
         self.inner.call(request)
     }

@@ -23,10 +23,11 @@ const BACKLOG_AFTER: Duration = Duration::from_millis(3);
 struct Model {
     config: BulkheadConfig,
     in_flight: u32,
-    /// Oldest first, each with its level.
+    /// The waiting calls, oldest first, each with its priority.
     waiting: Vec<(u64, Priority)>,
     granted: Vec<u64>,
-    /// For each level, the time since which calls of this level or a higher one have been waiting.
+    /// For each priority, the time since which calls of this priority or a higher one have been
+    /// waiting.
     backlogs: [Option<Instant>; 4],
 }
 

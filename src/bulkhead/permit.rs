@@ -22,8 +22,8 @@ use super::waiters::Ticket;
 #[derive(Debug)]
 pub struct Permit {
     call_guard: CallGuard<Shared, ShardedRef<Shared>>,
-    /// Set only if the permit has other owners, or the call has a key. The cell then releases the
-    /// permit.
+    /// Set only if the permit has other owners, or the call has a key. In that case the
+    /// `PermitCell` releases the permit.
     cell: Option<Arc<PermitCell>>,
 }
 
@@ -46,7 +46,7 @@ impl Permit {
         permit
     }
 
-    /// Creates a placeholder for a call that passes only because of a dry run. Its cell holds no
+    /// Creates a placeholder for a call that passes only because of a dry run. `cell` holds no
     /// permit, so nothing is released.
     pub(super) const fn for_dry_run(
         call_guard: CallGuard<Shared, ShardedRef<Shared>>,

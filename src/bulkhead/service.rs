@@ -159,7 +159,8 @@ impl<S, H, X, K> Bulkhead<S, H, X, K> {
         applies.then_some(caller.key)
     }
 
-    /// Creates the permit cell of a call. Attaches it to the request if `attach` is on.
+    /// Creates the shared holder of a call's permit. Attaches it as a [`SharedPermit`] to the
+    /// request if `attach` is on.
     #[inline]
     fn new_cell<Req>(&self, request: &mut Req, key: Option<CallerKey>) -> Arc<PermitCell>
     where

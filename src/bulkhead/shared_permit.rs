@@ -66,7 +66,8 @@ struct State {
 }
 
 impl PermitCell {
-    /// Creates the cell of a call that has no permit yet. The shedder has already counted `key`.
+    /// Creates the cell of a call that has no permit yet. The call already counts toward the limit
+    /// of `key`.
     pub(super) fn new(shared: ShardedRef<Shared>, key: Option<CallerKey>) -> Arc<Self> {
         let state = Lock::new(State {
             has_permit: false,

@@ -154,7 +154,8 @@ impl<R: Storage, K> Call<R, K> {
                 _ if !R::is_equal(&self.query, &outcome.query) => {
                     only_equal |= round > 0 || !outcome.is_stored;
                 }
-                // The fetch may have been shed because of its lower priority, so try again.
+                // The fetch had a lower priority than this call, and may have been shed for that.
+                // So try again.
                 _ if outcome.is_failure && priority < self.priority() => {}
                 // The result is too old for this call. The next fetch starts after the call, so its
                 // result will be fresh enough.

@@ -94,7 +94,7 @@ impl Reply {
     }
 }
 
-/// Invariant 2.
+/// Invariant 2 of `flights.rs`: an invalidated fetch stores nothing.
 #[test]
 fn loom_running_fetch_cannot_undo_an_invalidation() {
     for is_clear in [false, true] {
@@ -120,7 +120,8 @@ fn loom_running_fetch_cannot_undo_an_invalidation() {
     }
 }
 
-/// Invariants 1 and 3.
+/// Invariants 1 and 3 of `flights.rs`: calls share a running fetch, and cannot join it once its
+/// waiters wake.
 #[test]
 fn loom_concurrent_misses_make_one_fetch() {
     loom::model(|| {
@@ -132,7 +133,7 @@ fn loom_concurrent_misses_make_one_fetch() {
     });
 }
 
-/// Invariant 4.
+/// Invariant 4 of `flights.rs`: a fetch without waiters can end without losing a joining call.
 #[test]
 fn loom_call_never_joins_a_fetch_that_is_ending() {
     loom::model(|| {

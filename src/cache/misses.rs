@@ -6,7 +6,8 @@ use std::fmt;
 /// key, so the number is high.
 const FETCHES_TO_WARN: u32 = 1000;
 
-/// The cache warns earlier if this many of those fetches have a known [`Miss`] reason.
+/// The cache warns before [`FETCHES_TO_WARN`] if this many fetches without any reuse have a known
+/// [`Miss`] reason.
 const EXPLAINED_MISSES_TO_WARN: u32 = 100;
 
 /// The reason why a call needed a fetch, or why the next call will need one too.
@@ -30,7 +31,7 @@ impl From<&'static str> for Miss {
 /// The fetches since a stored result was last used.
 #[derive(Debug, Default)]
 pub(super) struct Misses {
-    /// The layer's total of hits and stale results before these fetches.
+    /// The layer's total of hits and stale results when the count of `fetches` began.
     reused: u64,
     fetches: u32,
     explained: u32,

@@ -158,7 +158,7 @@ pub struct Read<R: Storage, T> {
 /// Whether other calls may reuse a response.
 pub(crate) enum Reuse<V> {
     Store(Arc<Entry<V>>),
-    /// Only for the calls that wait for it.
+    /// The response is not stored, but the calls that wait for its fetch may use it.
     Share(Arc<Entry<V>>),
     Never,
     /// The response's body failed.

@@ -24,7 +24,7 @@
 //! | **the text of a connector's error** | whether a POST was never sent | the POST is not sent again | `error_texts` |
 //! | **the text of reqwest's client** | the user of a cache or a switch | the cache is bypassed, and the switch sees no user | `client_text`, `tests/cache/clients.rs` |
 //! | reqwest keeps a timeout in one extension | whether a request has a hidden identity | the cache is bypassed | `reqwest` |
-//! | reqwest keeps a response's URL in an extension | whether a response was redirected | our own mark still shows a direct response | `reqwest` |
+//! | reqwest keeps a response's URL in an extension | whether a response was redirected | our `NotRedirected` extension still shows a direct response | `reqwest` |
 //! | reqwest wraps the error of a body, and takes any absolute URL | errors and speed of `send_with` | the call fails before it is sent | `reqwest` |
 //! | **reqwest drops a body when it follows a 301, 302 or 303** | whether a POST was redirected | the URL and the address still show it, unless they are the same | `tests/reqwest_and_functions/send_with.rs`, `tests/balance/failover.rs` |
 //! | **reqwest wakes its own task when it follows a redirect** | whether a POST was redirected, if the body does not show it | as in the row above | `tests/reqwest_and_functions/redirects.rs` |

@@ -13,7 +13,7 @@ use tokio::task::coop::unconstrained;
 
 use crate::sync::Lock;
 
-/// Watches the polls of one request.
+/// Detects a redirect from the way in which reqwest's future wakes its task during a poll.
 #[derive(Debug, Default)]
 pub(crate) struct RedirectWatch {
     forwarder: Option<Arc<ForwardingWaker>>,
@@ -37,8 +37,8 @@ impl RedirectWatch {
         });
         *forwarder.phase.lock() = Phase::PolledBy(thread::current().id());
         let waker = Waker::from(Arc::clone(forwarder));
-        // Turn off tokio's cooperative budget. In `main`, a task that has used it up wakes itself
-        // in the same way.
+        // Turn off tokio's cooperative budget. In `main`, a task that has used it up wakes itself,
+        // which would look like a redirect.
         let request = pin!(unconstrained(request));
         let output = request.poll(&mut Context::from_waker(&waker));
         let phase = std::mem::replace(&mut *forwarder.phase.lock(), Phase::Idle);
@@ -47,7 +47,8 @@ impl RedirectWatch {
     }
 
     /// Returns true if the request may have been redirected. A middleware that yields outside of
-    /// tokio's workers wakes itself in the same way. Such a false positive only loses a retry.
+    /// tokio's workers wakes itself as reqwest does for a redirect. Such a false positive only
+    /// loses a retry.
     pub(crate) const fn has_seen_redirect(&self) -> bool {
         self.has_seen_redirect
     }

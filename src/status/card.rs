@@ -81,7 +81,8 @@ impl StackView {
         if let Some(traffic) = traffic.filter(|traffic| !traffic.reasons.is_empty()) {
             write!(f, "<dt>reasons</dt><dd>{}</dd>", Reasons(traffic))?;
         }
-        // The layers that are listed for a `PerKeyLayer` are those of its overflow stack.
+        // For a `PerKeyLayer`, `parts` has the layers of the stack that all keys beyond its
+        // capacity share.
         if self.keys.is_none() {
             for row in self.stats() {
                 write!(f, "<dt>{}</dt><dd>{}", row.label, Escaped(&row.text))?;

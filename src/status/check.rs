@@ -76,7 +76,7 @@ impl Check {
         Self::new(false, check)
     }
 
-    /// Sets the time limit of one run. Default: 1 s. Range: 1 ms to 1 day.
+    /// Sets the time limit of one run of the check. Default: 1 s. Range: 1 ms to 1 day.
     ///
     /// # Errors
     /// If the limit is out of range.
@@ -85,8 +85,8 @@ impl Check {
         Ok(self)
     }
 
-    /// Sets the pause between two runs. Each pause is up to a tenth shorter or longer, so that
-    /// instances do not run their checks together. Default: 10 s. Range: 1 ms to 1 day.
+    /// Sets the pause between two runs of the check. Each pause is up to a tenth shorter or longer,
+    /// so that instances do not run their checks together. Default: 10 s. Range: 1 ms to 1 day.
     ///
     /// # Errors
     /// If the period is out of range.
@@ -183,8 +183,8 @@ pub(super) async fn watch(check: Check, running: Arc<RunningCheck>) {
 /// Runs a check once, in a task of its own: a panic ends only that task.
 async fn run(check: &Check, runs: &mut JoinSet<Result<(), BoxError>>) -> Result<(), Text> {
     while runs.try_join_next().is_some() {}
-    // The last run has not ended, although it was aborted. Each further run would block one more
-    // thread.
+    // The check's previous task has not ended, although it was aborted. Each further run would
+    // block one more thread.
     if !runs.is_empty() {
         return Err(Text::new("an earlier run still blocks its thread"));
     }

@@ -15,12 +15,13 @@ use super::history::{History, SLOT};
 #[derive(Debug)]
 pub(super) struct Collector {
     began: Instant,
-    /// The time of the last run.
+    /// The time at which the counters were last read.
     pub(super) now: Instant,
     records: HashMap<Id, Record>,
 }
 
-/// The address of a stack's counters. Its record keeps the address from being used again.
+/// The address of a stack's counters. The stack's [`Record`] keeps the counters alive, so the
+/// address is not used again.
 type Id = usize;
 
 /// The history of a stack. A `PerKeyLayer`'s history includes the calls of all its keys.
@@ -28,7 +29,8 @@ type Id = usize;
 pub(super) struct Record {
     reader: StackReader,
     pub(super) history: History,
-    /// The start of this history: the collector's start, or its last run before it found the stack.
+    /// The start of this history: the collector's start, or its last read of the counters before it
+    /// found the stack.
     pub(super) began: Instant,
     is_listed: bool,
 }
@@ -52,7 +54,8 @@ impl Collector {
         }
     }
 
-    /// Starts to count. Calls that the stacks have counted for another page are left out.
+    /// Starts to count the calls of the registry's stacks. Calls that they have counted for another
+    /// status page are left out.
     pub(super) fn start(&mut self, registry: &Registry, now: Instant) {
         *registry.has_status_page.lock() = true;
         *self = Self::new(now);
@@ -62,7 +65,8 @@ impl Collector {
         }
     }
 
-    /// Adds the calls since the last run to the slot of that run, and returns all stacks.
+    /// Reads the counters of all stacks, and returns the stacks. New calls are added to the 5 s
+    /// time slot of the previous read.
     pub(super) fn run(
         &mut self,
         registry: &Registry,
@@ -122,20 +126,22 @@ impl Collector {
         self.records.len()
     }
 
-    /// Returns the slot of the last run.
+    /// Returns the number of the 5 s time slot in which the counters were last read. Slot 0 begins
+    /// when the collector starts.
     pub(super) fn slot(&self) -> u32 {
         let seconds = self.now.saturating_duration_since(self.began).as_secs();
         let slot = seconds.checked_div(SLOT.as_secs()).unwrap_or(0);
         u32::try_from(slot).unwrap_or(u32::MAX)
     }
 
-    /// Returns the time from the start of `slot` to the last run.
+    /// Returns the time from the start of the 5 s time slot `slot` until the counters were last
+    /// read.
     pub(super) fn since(&self, slot: u32) -> Duration {
         let all = self.now.saturating_duration_since(self.began);
         all.saturating_sub(SLOT.saturating_mul(slot))
     }
 
-    /// Returns the start of the next slot.
+    /// Returns when to read the counters again: at the start of the next 5 s time slot.
     pub(super) fn next_run(&self) -> Option<Instant> {
         time::after(self.now, SLOT.saturating_sub(self.since(self.slot())))
     }

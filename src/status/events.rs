@@ -21,12 +21,13 @@ use super::stream_limit::{STREAM_LIFETIME, StreamPermit};
 /// The time between two events. A slow client gets fewer of them.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// The response body that streams events to one client. Dropping it frees the client's slot.
+/// The response body that streams events to one client. Dropping it releases the client's
+/// [`StreamPermit`].
 pub(super) struct Events {
     next: Pin<Box<dyn Future<Output = Next> + Send>>,
 }
 
-/// An event, or `None` after the last one.
+/// An event and the state for producing the next one, or `None` after the last event.
 type Next = Option<(Bytes, Subscriber)>;
 
 /// The state of one client's stream. It keeps no copy of the page, so a client that stops reading

@@ -44,7 +44,7 @@ pub(super) struct Shared {
     is_draining: Lock<bool>,
     ticked: Arc<Lock<Instant>>,
     runtime: Handle,
-    /// Ends the tasks when it is dropped.
+    /// The background tasks, such as the checks. Dropping the set ends them.
     tasks: Lock<JoinSet<()>>,
 }
 

@@ -12,7 +12,7 @@ use crate::value::Ratio;
 use super::counts::StackCounts;
 
 pub(super) const SLOT: Duration = Duration::from_secs(5);
-/// The number of slots in one minute. The stats and the health state cover this window.
+/// The number of 5 s time slots in one minute. The stats and the health state cover this window.
 pub(super) const WINDOW_SLOTS: u32 = 12;
 pub(super) const CHART_SLOTS: u32 = 60;
 
@@ -21,23 +21,24 @@ const FAILURES_MIN: u64 = 3;
 const SLOW_CALLS_MIN: u32 = 10;
 /// A stack is slow only if its median exceeds the baseline p99 by more than this.
 const SLOWDOWN_MIN: Duration = Duration::from_millis(100);
-/// After this many slow slots (15 minutes), the higher latency becomes the new baseline.
+/// After this many time slots of slow calls (15 minutes), the higher latency becomes the new
+/// baseline.
 const SLOW_SLOTS_MAX: u32 = 180;
 
 #[derive(Debug, Default)]
 pub(super) struct History {
     window: VecDeque<(u32, StackCounts)>,
     points: VecDeque<Point>,
-    /// The first slot that was not compared with the baseline latency yet.
+    /// The first time slot that was not compared with the baseline latency yet.
     compared_until: u32,
-    /// The baseline latency: a moving average of the p99 of healthy slots.
+    /// The baseline latency: a moving average of the p99 of healthy time slots.
     baseline: Option<Duration>,
     slow: Option<SlowStreak>,
     failing_since: Option<u32>,
     last_attempt_failure: Option<Reason>,
 }
 
-/// The summary of a slot.
+/// The call counts and latencies of one 5 s time slot.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Point {
     pub(super) slot: u32,
@@ -48,7 +49,7 @@ pub(super) struct Point {
     pub(super) p99: Option<Duration>,
 }
 
-/// Consecutive slots with a median above twice the baseline p99.
+/// Consecutive time slots with a median latency above twice the baseline p99.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SlowStreak {
     pub(super) since: u32,
@@ -58,7 +59,7 @@ pub(super) struct SlowStreak {
 }
 
 impl History {
-    /// Adds calls to `slot`, which must not be before the slot of earlier calls.
+    /// Adds calls to the time slot `slot`, which must not be before the slot of earlier calls.
     pub(super) fn add(&mut self, slot: u32, new: &StackCounts) {
         if new.calls.calls == 0 && new.attempts.calls == 0 && new.calls.reasons().is_empty() {
             return;
@@ -86,7 +87,7 @@ impl History {
         }
     }
 
-    /// Removes old slots, and decides again whether the stack is failing or slow. `now` is the
+    /// Removes old time slots, and decides again whether the stack is failing or slow. `now` is the
     /// current, incomplete slot.
     pub(super) fn advance(&mut self, now: u32, degraded_at: Ratio) {
         let age = |slot: u32| now.saturating_sub(slot);
@@ -105,7 +106,8 @@ impl History {
         self.failing_since = since.map(|since| self.failing_since.unwrap_or(since));
     }
 
-    /// Returns the first slot of the failures, if too many calls of the window failed.
+    /// Returns the time slot in which the failures began, if too many calls of the last minute
+    /// failed.
     fn failures_since(&self, share: Ratio) -> Option<u32> {
         let is_failing = |(failures, calls)| failures > 0 && share.is_reached(failures, calls);
         let start = self.window.front()?.0;
@@ -117,7 +119,7 @@ impl History {
         let is_failing =
             |point: &&Point| is_failing(count_unsuccessful_and_all([*point].into_iter()));
         let first = window.clone().find(is_failing).map_or(start, |it| it.slot);
-        // With few calls, the failures can have started before the window.
+        // With few calls, the failures can have started before the last minute.
         let earlier = self.points.iter().rev().filter(|point| point.slot < first);
         Some(
             earlier
@@ -127,7 +129,7 @@ impl History {
         )
     }
 
-    /// Compares a complete slot with the baseline latency.
+    /// Compares the latency of a finished time slot with the baseline latency.
     fn compare_with_baseline(&mut self, point: Point) {
         let (Some(median), Some(p99)) = (point.p50, point.p99) else {
             return;
@@ -149,7 +151,7 @@ impl History {
         // slow.
         if self.slow.is_none() && point.failed <= point.calls / 10 {
             let baseline = self.baseline.unwrap_or(p99);
-            // The slot in which calls become slow must not raise the baseline much.
+            // The time slot in which calls become slow must not raise the baseline much.
             let new = p99.min(baseline.saturating_mul(2));
             self.baseline = baseline
                 .saturating_mul(7)
@@ -166,7 +168,8 @@ impl History {
         self.slow.filter(|slow| slow.calls >= SLOW_CALLS_MIN)
     }
 
-    /// Returns the most frequent failure reason of the latest update that had failed attempts.
+    /// Returns the most frequent failure reason of the latest [`add`](Self::add) that had failed
+    /// attempts.
     pub(super) const fn last_attempt_failure(&self) -> Option<Reason> {
         self.last_attempt_failure
     }

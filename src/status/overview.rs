@@ -95,7 +95,7 @@ pub(super) enum State {
 pub(super) struct Keys {
     pub(super) total: usize,
     pub(super) degraded: usize,
-    /// The first [`KEYS_MAX`], with the degraded ones at the top.
+    /// The stacks of the first [`KEYS_MAX`] keys, with the degraded ones at the top.
     pub(super) listed: Vec<StackView>,
 }
 
@@ -150,7 +150,7 @@ impl Overview {
     }
 }
 
-/// Builds the views from the collector's last run.
+/// Builds the views of checks and stacks, as of the collector's last read of the counters.
 struct ViewBuilder<'a> {
     collector: &'a Collector,
     date: Date,

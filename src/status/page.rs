@@ -24,15 +24,15 @@ pub(super) fn page(rendered: &Rendered, base: &str, nonce: &str) -> String {
     let event = String::from_utf8_lossy(&rendered.text);
     let content = event.trim_start_matches(EVENT_START).trim_end();
     let frame = TEMPLATE.replace("{nonce}", nonce);
-    // A name in the content may look like a placeholder. In this order, the first match is always
-    // the template's own placeholder.
+    // A name in the content may look like a placeholder. With the replacements in this order, the
+    // first match is always the template's own placeholder.
     frame
         .replacen("{base}", &Escaped(base).to_string(), 1)
         .replacen("{content}", content, 1)
         .replacen("{title}", &rendered.title, 1)
 }
 
-/// A state as a symbol and a word. The colour only repeats them.
+/// A health state, shown as a symbol and a word. Its colour adds no further information.
 pub(super) struct Headline {
     pub(super) class: &'static str,
     symbol: &'static str,

@@ -11,7 +11,7 @@ use crate::value::current_name;
 #[derive(Debug, Serialize)]
 pub(super) struct PartView {
     pub(super) kind: &'static str,
-    /// The name of its table in settings files.
+    /// The name of the layer's table in settings files.
     #[serde(skip)]
     pub(super) table: String,
     pub(super) degraded: bool,

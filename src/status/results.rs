@@ -39,7 +39,8 @@ pub(super) struct RecentResults {
 }
 
 impl RecentResults {
-    /// `run` is the longest time from one result to the next.
+    /// Creates the state of a check without results. `run` is the longest time from one result to
+    /// the next.
     pub(super) fn new(run: Duration) -> Self {
         Self {
             result_ttl: run.saturating_mul(3).max(MIN_RESULT_TTL),

@@ -8,15 +8,15 @@ use crate::time::Instant;
 
 pub(super) const STREAMS_MAX: usize = 32;
 
-/// The maximum duration of a stream. Browsers then reconnect, and clients that are gone lose their
-/// slots.
+/// The maximum duration of a stream. Browsers then reconnect, and clients that are gone no longer
+/// count toward [`STREAMS_MAX`].
 pub(super) const STREAM_LIFETIME: Duration = Duration::from_secs(20);
 
 /// The permits of all open event streams, each with the time at which it was taken.
 #[derive(Debug, Default)]
 pub(super) struct StreamLimit(Lock<Vec<(Instant, Weak<StreamPermit>)>>);
 
-/// Allows one event stream. Dropping it frees the stream's slot.
+/// Allows one event stream. Once it is dropped, the stream no longer counts toward [`STREAMS_MAX`].
 #[derive(Debug)]
 pub(super) struct StreamPermit;
 

@@ -32,7 +32,7 @@ pub(super) struct Traffic {
     /// How long no call has failed. `None` if there were no calls in that time.
     #[serde(skip)]
     pub(super) recovered: Option<Age>,
-    /// The complete slots. The oldest slot of the chart has the number 0.
+    /// The chart's finished 5 s time slots. The oldest slot of the chart has the number 0.
     #[serde(skip)]
     pub(super) chart: Vec<Point>,
 }

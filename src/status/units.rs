@@ -29,7 +29,7 @@ impl Date {
     }
 }
 
-/// `2025-01-31 23:59:00 UTC`. The alternate form leaves the date out.
+/// Prints as `2025-01-31 23:59:00 UTC`. The alternate form leaves the date out.
 impl Display for Date {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let text = self.rfc3339();
@@ -47,7 +47,7 @@ impl Serialize for Date {
     }
 }
 
-/// The start of a state. It serializes as its age in seconds.
+/// The moment at which a state, such as failing, began. It serializes as its age in seconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Since(Date, pub(super) Age);
 

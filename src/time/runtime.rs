@@ -5,8 +5,8 @@ use std::cell::Cell;
 use tokio::runtime::Handle;
 
 thread_local! {
-    /// True once a runtime was found on this thread. `Handle::try_current` changes a reference
-    /// count that all threads share.
+    /// True once a runtime was found on this thread. Cached, because `Handle::try_current` changes
+    /// a reference count that all threads share.
     static HAS_RUNTIME: Cell<bool> = const { Cell::new(false) };
 }
 

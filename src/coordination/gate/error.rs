@@ -75,7 +75,8 @@ impl StdError for Stale {}
 pub enum GateError {
     /// The token is of an earlier term.
     Stale(Stale),
-    /// The term is not recorded yet. Only a call that may wait can record it.
+    /// The token's term is not recorded in the gate's store yet. Only a call that may wait can
+    /// record it.
     Unrecorded,
     /// The term could not be recorded, so no access with its token is allowed.
     Store(StoreError),

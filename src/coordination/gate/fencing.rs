@@ -55,14 +55,15 @@ pub struct FencingGate {
 }
 
 impl FencingGate {
-    /// Creates a gate that keeps the floor in memory. Use it if the resource ends with the process.
-    /// If the resource stores the highest token itself, pass that token as `high`.
+    /// Creates a gate that keeps its floor, the highest token seen, in memory. Use it if the
+    /// resource ends with the process. If the resource stores the highest token itself, pass that
+    /// token as `high`.
     pub fn in_memory(high: Option<FencingToken>) -> Self {
         Self::from_state(GateState::new(high, false), None)
     }
 
-    /// Creates a gate that keeps the floor in `store`. After a restart, the floor is at least as
-    /// high as any token that was admitted before.
+    /// Creates a gate that keeps its floor, the highest token seen, in `store`. After a restart,
+    /// the floor is at least as high as any token that was admitted before.
     pub fn durable(store: impl TokenStore) -> Self {
         let high = store.load().map(|record| record.token);
         Self::from_state(GateState::new(high, true), Some(Arc::new(store)))
@@ -105,8 +106,8 @@ impl FencingGate {
         self.try_enter_with(token, Overlap::Allowed)
     }
 
-    /// Raises the floor at the first poll, so that older tokens are rejected. Returns when the term
-    /// is recorded and every older permit has been released.
+    /// Raises the floor (the highest token seen) at the first poll, so that older tokens are
+    /// rejected. Returns when the term is recorded and every older permit has been released.
     ///
     /// Waits as long as an older permit is held. There is no safe way to shorten this wait. A
     /// caller that stops waiting must not use the resource.
@@ -148,7 +149,7 @@ impl FencingGate {
         Ok(Permit::new(Arc::clone(&self.shared), token))
     }
 
-    /// Raises the floor, and returns a permit when the gate allows it.
+    /// Raises the highest token seen to `token`, and returns a permit when the gate allows it.
     async fn wait_for_permit(
         &self,
         token: FencingToken,
@@ -162,7 +163,8 @@ impl FencingGate {
         Ok(Permit::new(Arc::clone(&self.shared), token))
     }
 
-    /// Returns a boxed future that raises the floor and waits for a permit.
+    /// Returns a boxed future that raises the highest token seen to `token`, and waits for a
+    /// permit.
     pub(in crate::coordination) fn pending_entry(
         &self,
         token: FencingToken,

@@ -34,7 +34,8 @@ impl Shared {
         wake(|| self.changed.notify_waiters());
     }
 
-    /// Raises the floor to `token`. Waits until the term is recorded and `take` returns a value.
+    /// Raises the highest token seen to `token`. Waits until its term is recorded and `take`
+    /// returns a value.
     pub(super) async fn wait<T>(
         self: &Arc<Self>,
         token: FencingToken,
@@ -52,7 +53,7 @@ impl Shared {
             is_counted: false,
         };
         loop {
-            // Created before the check, so that no change after the check is missed.
+            // Created before the state is read, so that no later change is missed.
             let mut changed = pin!(self.changed.notified());
             let step = {
                 let mut state = self.state.lock();
@@ -97,8 +98,9 @@ impl Drop for WaitingCaller<'_> {
     }
 }
 
-/// A write in progress. Dropping it stores its result and wakes the waiting callers. This also
-/// happens if the store panics, or if the runtime shuts down before the write has started.
+/// A running write of a term to the token store. Dropping it stores its result and wakes the
+/// waiting callers. This also happens if the store panics, or if the runtime shuts down before the
+/// write has started.
 #[derive(Debug)]
 struct TermWrite {
     shared: Arc<Shared>,

@@ -5,11 +5,13 @@
 //! - F2: No permit of a term is granted before the term is recorded.
 //! - F3: `in_use` is ordered from the oldest to the newest token, with one entry for each term that
 //!   has a permit. So memory is bounded by the largest number of terms with permits at once.
-//! - F4: At most one write runs at a time. The first caller that finds none running starts it.
+//! - F4: At most one write to the store runs at a time. The first caller that finds none running
+//!   starts it.
 //! - F5: Every change that affects waiting callers wakes all of them.
 //!
-//! `admit`, `raise` and `remove_permit` return true after such a change. The callers are woken when
-//! the lock is free, because a waker can run user code that uses the gate again.
+//! `admit`, `raise` and `remove_permit` return true if the waiting callers must be woken (F5). They
+//! are woken after the gate's lock is released, because a waker can run user code that uses the
+//! gate again.
 
 use std::collections::VecDeque;
 
@@ -24,7 +26,7 @@ pub(super) struct GateState {
     recorded: Option<FencingToken>,
     has_store: bool,
     is_writing: bool,
-    /// Number of failed writes. `failure` is the error of the last one.
+    /// Number of failed writes to the store. `failure` is the error of the last one.
     pub(super) failures: u64,
     failure: Option<StoreError>,
     in_use: VecDeque<(FencingToken, usize)>,
@@ -32,13 +34,13 @@ pub(super) struct GateState {
     pub(super) waiting: usize,
 }
 
-/// The next step to get a term recorded.
+/// A caller's next action to get its term written to the token store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecordStep {
     Done,
-    /// Another caller is writing.
+    /// Another caller is writing a term to the store.
     Wait,
-    /// The caller has to write.
+    /// This caller has to write its term to the store.
     Write,
 }
 
@@ -56,7 +58,8 @@ impl GateState {
         }
     }
 
-    /// Adds a permit for `token` if no wait is needed. Returns true if this raised the floor.
+    /// Adds a permit for `token` if no wait is needed. Returns true if this raised `high`, the
+    /// highest token seen.
     #[inline]
     pub(super) fn admit(&mut self, token: FencingToken) -> Result<bool, GateError> {
         self.check(token)?;
@@ -68,7 +71,7 @@ impl GateState {
         Ok(is_raised)
     }
 
-    /// Raises the floor to `token`, so that older tokens are rejected.
+    /// Raises `high` to `token`, so that older tokens are rejected. Returns true if `high` changed.
     #[inline]
     pub(super) fn raise(&mut self, token: FencingToken) -> Result<bool, Stale> {
         self.check(token)?;
@@ -82,8 +85,9 @@ impl GateState {
         Ok(true)
     }
 
-    /// Returns the next step to record the term of `token`. The floor must have been raised to it.
-    /// `failures` is the number of failed writes when the caller began to wait.
+    /// Returns the caller's next action to get the term of `token` into the store. `high` must have
+    /// been raised to `token`. `failures` is the number of failed writes when the caller began to
+    /// wait.
     pub(super) fn next_record_step(
         &mut self,
         token: FencingToken,
@@ -162,7 +166,7 @@ impl GateState {
         last && self.waiting > 0 && self.is_drained()
     }
 
-    /// Returns true if no permit below the floor is held.
+    /// Returns true if no permit is held for a token below the highest token seen.
     pub(super) fn is_drained(&self) -> bool {
         self.in_use
             .front()
@@ -230,7 +234,7 @@ impl GateSnapshot {
         self.in_flight
     }
 
-    /// Returns the number of permits in use whose term is below the floor.
+    /// Returns the number of permits in use whose token is below the highest token seen.
     pub const fn older(&self) -> usize {
         self.older
     }

@@ -17,8 +17,9 @@ use super::BodyLimits;
 use super::body_metrics::{BodyMetrics, OpenBody};
 use super::policy::{BodyState, LimitKind};
 
-/// Number of frames without a wait after which the clock is read. A slow reader can make a fast
-/// sender look always ready, and such a body would otherwise outlast any deadline.
+/// The time limits are checked after this many consecutive frames that were ready at once. A slow
+/// reader can make a fast sender look always ready, and such a body would otherwise outlast any
+/// deadline.
 const FRAMES_PER_CHECK: u8 = 64;
 
 /// A body with time limits. Adapters convert [`BodyError`] to their own kind of error.
@@ -116,7 +117,7 @@ impl<B: Body> LimitedBody<B> {
         };
         let polled = poll_open(inner, tracking, cx);
         if matches!(polled, Poll::Ready(None | Some(Err(BodyError::Expired(_))))) {
-            // Drops the inner body before the reader gets the end.
+            // Drops the inner body before the reader gets this last result.
             self.set(Self::Ended);
         }
         polled
@@ -216,8 +217,8 @@ impl Source {
 }
 
 impl LimitTimer {
-    /// Reports a failure to the balancer, unless the caller's deadline has passed. That is not the
-    /// endpoint's fault.
+    /// Reports a failure to the balancer, unless the caller's deadline has passed. A passed
+    /// deadline is not the endpoint's fault.
     fn report_failure(&self) {
         if let Some(report) = &self.report {
             if !self.state.deadline().has_passed(time::now()) {

@@ -104,14 +104,14 @@ impl Usage {
 /// The limit that is exceeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shortage {
-    /// The number of keys, or the bytes that they take without records. Demoting records would not
-    /// help.
+    /// The number of keys, or the bytes that they take without records. Replacing records with
+    /// tombstones would not help.
     Keys,
-    /// The total bytes, including records. Demoting records frees them.
+    /// The total bytes, including records. Replacing records with tombstones frees bytes.
     Records,
 }
 
-/// The current usage, and whether a warning was emitted.
+/// The current usage, and whether the store has warned that it is nearly full.
 #[derive(Debug, Default)]
 struct State {
     usage: Usage,
@@ -174,8 +174,8 @@ impl Capacity {
         self.taken.lock().usage
     }
 
-    /// Starts an operation. Create it before locking the shard, so that it ends after the lock is
-    /// released.
+    /// Starts to track the capacity of one store operation. Call this before locking the shard, so
+    /// that the `Operation` is dropped after the lock is released.
     pub(super) fn start_operation(&self) -> Operation<'_> {
         Operation {
             capacity: self,
@@ -264,7 +264,7 @@ impl Operation<'_> {
         taken.usage = taken.usage.minus(usage);
     }
 
-    /// Notifies the listeners when the operation ends.
+    /// Stores `notifier`, to wake the tasks that wait for its key when the operation ends.
     pub(super) fn notify_at_end(&mut self, notifier: Option<Arc<Notify>>) {
         self.notifiers.extend(notifier);
     }

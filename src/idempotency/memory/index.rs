@@ -35,7 +35,8 @@ pub(super) struct IndexPosition {
 }
 
 impl Index {
-    /// Updates the index after a change of `entry`. `before` is its former footprint.
+    /// Updates the index after a change of `entry`. `before` is the entry's `footprint()` from
+    /// before the change.
     pub(super) fn update(
         &mut self,
         key: StoreKey,
@@ -105,7 +106,7 @@ impl Index {
         after: Footprint,
     ) {
         let is_done = |footprint| matches!(footprint, Footprint::Record(_) | Footprint::Tombstone);
-        // A demoted record keeps its position in the finish order.
+        // A key whose record becomes a tombstone keeps its position in the finish order.
         if is_done(after) && !is_done(before) {
             self.last_finish_order = self.last_finish_order.saturating_add(1);
             position.finish_order = self.last_finish_order;

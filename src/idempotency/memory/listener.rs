@@ -22,9 +22,9 @@ pub(super) struct KeyListener<'a> {
 }
 
 impl<'a> KeyListener<'a> {
-    /// Returns the listener, and a future that completes when the notifier is triggered. Drop the
-    /// future first. Returns `None` if the key has no active lease, because there is nothing to
-    /// wait for.
+    /// Returns the listener, and a future that completes when the key's notifier is triggered. Drop
+    /// the future before the listener. Returns `None` if the key has no active lease, because there
+    /// is nothing to wait for.
     ///
     /// The check and the registration happen under one lock, which every change takes. So no change
     /// between the caller's claim and the wait is missed.

@@ -61,7 +61,7 @@ fn claim_until_decided(store: &MemoryStore, claim: &Claim) -> Claimed {
         if !matches!(response, Claimed::InFlight { .. }) {
             return response;
         }
-        // Like `changed`, without its timer.
+        // Waits like `Store::changed`, but without a timeout.
         if let Some((listener, notified)) =
             KeyListener::new(store.shard_of(claim), claim.key, time::now())
         {

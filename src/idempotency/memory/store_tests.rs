@@ -151,7 +151,8 @@ async fn calls_for_one_key_free_expired_keys_in_all_shards() {
     let [_, kept, space] = store.audit();
     assert!(kept == 20_000 && space >= kept, "{space}");
     tokio::time::advance(11 * SECOND).await;
-    // Each operation checks four keys of its own shard, and on average four of other shards.
+    // Each operation checks the expiry of four keys of its own shard, and on average four of other
+    // shards.
     let operations = 20_000;
     for _ in 0..operations {
         assert!(expect_ready(store.claim(&claim(0))).is_ok());
@@ -190,7 +191,7 @@ async fn repeated_renewals_do_not_grow_the_index() {
             Ok(Claimed::InFlight { .. })
         );
         assert!(in_flight);
-        assert_eq!(store.audit()[1], 1); // and it is indexed once
+        assert_eq!(store.audit()[1], 1); // one key, and it is indexed once
     }
 }
 
@@ -207,7 +208,7 @@ async fn shared_notifier_is_removed_with_its_last_listener() {
             .map(|_| Box::pin(store.changed(&first, SECOND)))
             .collect();
         let mut other = Box::pin(store.changed(&second, SECOND));
-        assert_eq!(store.audit()[0], 0); // before they are polled
+        assert_eq!(store.audit()[0], 0); // no notifier before the waits are polled
         for wait in &mut waits {
             assert!(wait.as_mut().poll(&mut cx).is_pending());
         }
@@ -227,7 +228,7 @@ async fn shared_notifier_is_removed_with_its_last_listener() {
         assert!(wait.as_mut().poll(&mut cx).is_pending());
         assert!(second_wait.as_mut().poll(&mut cx).is_pending());
         assert!(expect_ready(store.release(&claim(1))).is_ok());
-        assert_eq!(store.audit()[0], 0); // notified and removed
+        assert_eq!(store.audit()[0], 0); // the notifier has fired and is removed
         // The same key is claimed and waited for again, before the first waiter is polled.
         assert!(expect_ready(store.claim(&claim(1))).is_ok());
         let mut next = Box::pin(store.changed(&key, SECOND));
