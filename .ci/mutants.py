@@ -108,7 +108,7 @@ RESULTS = {
         "votes": "I4",
         "late": "I8",
     },
-    "search_tests::one_attempt_each_is_safe_in_all_schedules": {
+    "search_tests::one_attempt_per_proposer_is_safe_in_all_schedules": {
         "replace+late": "I1",
         "token": "I2",
         "tie": "I2",

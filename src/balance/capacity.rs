@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use crate::time::{self, Instant};
 
-/// A limit expires after this multiple of the latency of the call that produced it.
-const TTL_FACTOR: u32 = 50;
+/// An endpoint's concurrency limit expires after this multiple of the latency from which it was
+/// derived.
+const TTL_LATENCY_FACTOR: u32 = 50;
 
 /// A temporary limit, set after many calls to an endpoint hung or were rejected. Rare timeouts are
 /// not a sign of overload, because some calls always take longer than others.
@@ -13,7 +14,7 @@ const TTL_FACTOR: u32 = 50;
 pub(super) struct Capacity {
     /// With this many calls in flight, the next one would be late or rejected.
     calls: u32,
-    /// A success that takes longer shows a queue that is too long.
+    /// A successful call that takes longer than this shows that the endpoint's queue is too long.
     late_after: Duration,
     until: Instant,
 }
@@ -33,7 +34,7 @@ impl Capacity {
         Self {
             calls: ahead.max(1),
             late_after: Duration::MAX,
-            until: time::after(now, latency.saturating_mul(TTL_FACTOR)).unwrap_or(now),
+            until: time::after(now, latency.saturating_mul(TTL_LATENCY_FACTOR)).unwrap_or(now),
         }
     }
 

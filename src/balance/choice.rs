@@ -4,19 +4,19 @@ use super::member::{Member, Moment};
 use crate::value::hash::{fraction, mix};
 
 /// An endpoint is unhealthy if its penalty exceeds this multiple of a healthy endpoint's penalty,
-/// or of its rival's.
+/// or of the penalty of the endpoint that it is compared with.
 const UNHEALTHY_PENALTY: f64 = 2.0;
 
 /// An endpoint is worse than another if its penalty exceeds this multiple of the other's. A single
 /// failure is enough.
-const WORSE_PENALTY: f64 = 1.2;
+const WORSE_PENALTY_RATIO: f64 = 1.2;
 
 /// A smaller difference in the shares of error responses may be chance.
-const TOLERATED_ERRORS: f64 = 0.15;
+const MIN_ERROR_SHARE_DIFFERENCE: f64 = 0.15;
 
 /// The maximum number of endpoints that the first pick is compared with. The comparisons go on only
 /// while the best endpoint so far is unhealthy.
-const MAX_RIVALS: usize = 4;
+const MAX_COMPARISONS: usize = 4;
 
 /// With sticky keys, an endpoint's capacity is this multiple of its share of the calls in flight,
 /// and at least `MIN_KEY_CAPACITY` calls. Without the minimum, a few concurrent calls would already
@@ -90,13 +90,14 @@ impl Contender<'_> {
         self.cost(best) * handicap < best.cost(self)
     }
 
-    /// Returns the cost of a call here, compared with `other`.
+    /// Returns the cost of a call to this endpoint, compared with `other`.
     ///
     /// Quick error responses keep an endpoint idle, which would attract calls. So an endpoint with
     /// more of them is also charged for the other's load. It is charged all of that load once half
     /// of its responses are such errors.
     fn cost(&self, other: &Self) -> f64 {
-        let excess = Some(self.unserved - other.unserved).filter(|it| *it >= TOLERATED_ERRORS);
+        let excess =
+            Some(self.unserved - other.unserved).filter(|it| *it >= MIN_ERROR_SHARE_DIFFERENCE);
         let added_load = 2.0 * excess.unwrap_or(0.0) * other.load(self);
         (self.load(other) + 1.0 + added_load) * self.penalty
     }
@@ -104,7 +105,7 @@ impl Contender<'_> {
     /// Returns the calls in flight plus the open streams. An unhealthy endpoint loses its streams
     /// and looks idle. So if `other` is worse, this counts no more streams than `other` has.
     fn load(&self, other: &Self) -> f64 {
-        let streams = if other.penalty > WORSE_PENALTY * self.penalty {
+        let streams = if other.penalty > WORSE_PENALTY_RATIO * self.penalty {
             self.streams.min(other.streams)
         } else {
             self.streams
@@ -156,7 +157,7 @@ impl Candidates {
             })
         };
         let mut best = sample(None)?;
-        for _ in 0..MAX_RIVALS {
+        for _ in 0..MAX_COMPARISONS {
             let Some(mut rival) = sample(Some(best.span)) else {
                 break;
             };
@@ -188,7 +189,8 @@ impl Candidates {
         span.filter(|_| self.total > gap)
     }
 
-    /// Returns the position of the first working endpoint with free capacity, in the key's order.
+    /// Returns the position of the first working endpoint with free capacity, in the order in which
+    /// `key` ranks the endpoints.
     ///
     /// This is rendezvous hashing with weights: each endpoint's score depends only on itself.
     pub(super) fn first_with_capacity(
@@ -206,7 +208,9 @@ impl Candidates {
             let member = members.get(span.index)?;
             // Streams on healthy endpoints must not push their keys to an unhealthy endpoint.
             let streams = match member.streams.load(now.at) {
-                own if own < most_streams && member.averages(now).penalty() > WORSE_PENALTY => {
+                own if own < most_streams
+                    && member.averages(now).penalty() > WORSE_PENALTY_RATIO =>
+                {
                     most_streams
                 }
                 own => own,

@@ -13,8 +13,9 @@ use super::tier::Tier;
 /// A call has hung once it has taken this multiple of its tier's latency.
 const HANG_FACTOR: u32 = 3;
 
-/// One call can raise an endpoint's mean latency by at most a tenth of this multiple.
-const SLOWEST_SAMPLE: f64 = 20.0;
+/// A call's latency counts as at most this multiple of its tier's latency. So one call raises an
+/// endpoint's mean by at most a tenth of that.
+const MAX_SAMPLE_LATENCY_RATIO: f64 = 20.0;
 
 /// The outcome of one attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +59,7 @@ enum HealthSignal {
     Nothing,
     /// A failure. The other calls in flight may still succeed.
     QuickFailure,
-    /// A failure. The calls in flight in its tier may have hung too.
+    /// A failure. The calls in flight in the endpoint's tier may have hung too.
     HungFailure,
     /// A failure that counts regardless of the calls in flight. It does not count against the tier.
     OwnFailure,
@@ -134,10 +135,12 @@ impl Policy {
         let (moment, elapsed) = (self.moment(now), ticket.elapsed(now));
         let last_tier = self.last_tier;
         let (member, tier) = self.member_and_tier(index)?;
-        let slowness = tier.slowness(elapsed).map(|it| it.min(SLOWEST_SAMPLE));
+        let slowness = tier
+            .slowness(elapsed)
+            .map(|it| it.min(MAX_SAMPLE_LATENCY_RATIO));
         let effects = effects(outcome, tier, elapsed);
-        // Retries are a biased sample. An endpoint that loses the comparisons gets few other calls,
-        // and would be ejected for the requests that fail everywhere.
+        // Retries are a biased sample. An endpoint that is rarely chosen for first attempts gets
+        // few other calls, and would be ejected for the requests that fail everywhere.
         let is_biased = ticket.is_retry
             && effects.signal != HealthSignal::Works
             && !matches!(outcome, AttemptOutcome::NotRun(_));
@@ -167,7 +170,8 @@ impl Policy {
                 if outcome == AttemptOutcome::Cancelled {
                     member.cancelled_at = Some(now);
                 }
-                // A wait that may apply to one caller does not extend an ejection.
+                // A requested wait (`Retry-After`) that may apply to one caller does not extend an
+                // ejection.
                 let wait = Some(outcome.wait()).filter(|_| !effects.may_be_caller_fault);
                 let wait = wait.unwrap_or_default();
                 self.has_new_failure |= !was_ejected && !ticket.is_test;
@@ -336,8 +340,8 @@ fn extends_streak(
         // Timeouts end late, and would look consecutive although successes began between them.
         _ if member.last_served > Some(ticket.began) => false,
         (AttemptOutcome::Limited(_), Some(key)) => tier.limited_key.replace(key) != Some(key),
-        // Calls without a key already avoid this endpoint. An ejection matters only if it can move
-        // them to the next tier.
+        // Calls without a sticky key already avoid this endpoint. An ejection matters only if it
+        // can move them to the next tier.
         (AttemptOutcome::Limited(_), None) => member.listing.tier < last_tier,
         // Cancelled calls that overlap in time count as one failure, because one caller may have
         // cancelled them all. If the endpoint is ejected, each of them counts.

@@ -28,7 +28,7 @@ const TOLERATED_LATENCY: f64 = 1.5;
 const TOLERATED_FAILURES: f64 = 0.05;
 
 /// The fraction of its share of the calls that an endpoint gets when its slow start begins.
-const INITIAL_RAMP: f64 = 0.1;
+const SLOW_START_INITIAL_SHARE: f64 = 0.1;
 
 /// Failures up to this share do not indicate a broken endpoint: some requests fail everywhere.
 pub(super) const SPORADIC_FAILURE_SHARE: f64 = 0.35;
@@ -37,7 +37,7 @@ const FIRST_EJECTION: Duration = Duration::from_secs(1);
 
 /// An endpoint has a queue after this many consecutive late responses, while this many calls are in
 /// flight. By chance, at most a third of all calls are late.
-const MIN_LATE_FOR_QUEUE: u32 = 10;
+const MIN_LATE_RESPONSES_FOR_QUEUE: u32 = 10;
 const MIN_CALLS_FOR_QUEUE: u32 = 4;
 
 /// The longest ejection that an endpoint can request with `Retry-After`.
@@ -63,9 +63,9 @@ pub(super) struct Moment {
 pub(super) enum State {
     /// The endpoint was in the first list, or has finished its slow start.
     Serving,
-    /// Added at this instant.
+    /// The endpoint was added at this instant, and is in its slow start.
     Added(Instant),
-    /// Back from an ejection since this instant.
+    /// The endpoint's ejection ended at this instant, and it is in its slow start.
     Returned(Instant),
     /// Gets only probes. The next one is due at this instant.
     Ejected(Instant),
@@ -113,10 +113,10 @@ pub(super) struct Member {
     pub(super) listing: Listing,
     /// The hash of the name.
     pub(super) hash: u64,
-    /// The weight from the settings, or else that of the listing.
+    /// The weight from the settings, or else `listing.weight`.
     pub(super) weight: u32,
     pub(super) state: State,
-    /// The progress of the slow start, up to 1.
+    /// The progress of the slow start, up to 1. It scales the endpoint's share of the calls.
     pub(super) ramp: f64,
     /// The calls that wait for their response headers.
     pub(super) in_flight: u32,
@@ -136,7 +136,7 @@ pub(super) struct Member {
     last_return: Option<Instant>,
     /// True if the endpoint has failed enough to be ejected, even if its tier cannot spare it.
     pub(super) is_failing: bool,
-    /// True if one caller may have caused its last failure.
+    /// True if one caller may have caused the endpoint's last failure.
     pub(super) may_be_caller_fault: bool,
     /// The end of the last cancelled call that has counted as a failure.
     pub(super) cancelled_at: Option<Instant>,
@@ -194,8 +194,8 @@ impl Member {
 
     /// Returns true if the endpoint keeps failing, is overloaded, or queues its calls.
     pub(super) fn is_strained(&self, now: Instant) -> bool {
-        let has_queue =
-            self.late_responses >= MIN_LATE_FOR_QUEUE && self.in_flight >= MIN_CALLS_FOR_QUEUE;
+        let has_queue = self.late_responses >= MIN_LATE_RESPONSES_FOR_QUEUE
+            && self.in_flight >= MIN_CALLS_FOR_QUEUE;
         let fails = self.is_failing || self.is_full(now);
         has_queue || (fails && !self.failure_expiry.has_passed(now))
     }
@@ -331,7 +331,8 @@ impl Member {
         capacity.is_some_and(|it| it.is_reached(self.in_flight, now))
     }
 
-    /// Applies the limit that a failure suggests, if the endpoint fails often.
+    /// Applies the concurrency limit that was estimated from a failure, if the endpoint fails
+    /// often.
     pub(super) fn limit_capacity(&mut self, capacity: Capacity, now: Instant) {
         if self.averages.failed > SPORADIC_FAILURE_SHARE {
             self.capacity = Some(capacity.merge(self.capacity, now));
@@ -369,7 +370,9 @@ impl Member {
         if let State::Added(since) | State::Returned(since) = self.state {
             let elapsed = now.saturating_duration_since(since);
             if elapsed < slow_start {
-                self.ramp = elapsed.div_duration_f64(slow_start).max(INITIAL_RAMP);
+                self.ramp = elapsed
+                    .div_duration_f64(slow_start)
+                    .max(SLOW_START_INITIAL_SHARE);
             } else {
                 self.state = State::Serving;
             }

@@ -10,7 +10,7 @@ use pin_project::pin_project;
 
 thread_local! {
     /// `Some` while a tracked future is polled.
-    static TRACKED: RefCell<Option<LatestEndpoint>> = const { RefCell::new(None) };
+    static LATEST_ENDPOINT: RefCell<Option<LatestEndpoint>> = const { RefCell::new(None) };
 }
 
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl EndpointName {
     /// Makes this the endpoint of the tracked call, if there is one.
     pub(super) fn record(&self) {
         // `try_with` fails while the thread is shutting down.
-        let _ = TRACKED.try_with(|tracked| {
+        let _ = LATEST_ENDPOINT.try_with(|tracked| {
             if let Some(latest) = &mut *tracked.borrow_mut() {
                 latest.0 = Some(self.clone());
             }
@@ -79,7 +79,7 @@ impl<F: Future> Future for Tracked<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
-        let outer = TRACKED.replace(Some(LatestEndpoint::default()));
+        let outer = LATEST_ENDPOINT.replace(Some(LatestEndpoint::default()));
         let guard = TrackGuard(this.latest, outer);
         let polled = this.call.poll(cx);
         drop(guard);
@@ -93,7 +93,7 @@ struct TrackGuard<'a>(&'a mut LatestEndpoint, Option<LatestEndpoint>);
 
 impl Drop for TrackGuard<'_> {
     fn drop(&mut self) {
-        if let Some(LatestEndpoint(Some(name))) = TRACKED.replace(self.1.take()) {
+        if let Some(LatestEndpoint(Some(name))) = LATEST_ENDPOINT.replace(self.1.take()) {
             name.record();
             self.0.0 = Some(name);
         }

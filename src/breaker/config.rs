@@ -95,7 +95,7 @@ pub enum OnPushback {
 }
 
 /// The count of consecutive failures stops at this value.
-pub(super) const CONSECUTIVE_MAX: u32 = 16_777_215;
+pub(super) const CONSECUTIVE_FAILURES_MAX: u32 = 16_777_215;
 
 /// The longest open duration that a service can request, if `open_max` is unset. Services often
 /// recover long before a longer time ends.
@@ -366,7 +366,7 @@ impl BreakerConfig {
             }
         }
         let failures = self.consecutive_failures.map_or(0, NonZeroU32::get);
-        if failures > CONSECUTIVE_MAX {
+        if failures > CONSECUTIVE_FAILURES_MAX {
             let allowed = "1 ..= 16_777_215";
             return Err(ConfigError::new("consecutive_failures", failures, allowed));
         }

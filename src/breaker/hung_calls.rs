@@ -71,18 +71,18 @@ impl InFlight {
 
 /// A call that is dropped at this age or later is assumed to be a long poll. A caller that expects
 /// a quick response leaves sooner.
-const LONG_POLL: Duration = Duration::from_secs(8);
+const LONG_POLL_MIN_AGE: Duration = Duration::from_secs(8);
 /// An attempt that has used its stack's deadline except for a tenth counts as timed out. That tenth
 /// may have passed before the attempt started.
 const DEADLINE_SLACK_DIVISOR: u32 = 10;
 
 /// Calls that end within this time were probably cancelled by one caller. Dropping a call takes
 /// microseconds, and the timers of one deadline may fire in two ticks of 1 ms.
-const GROUP_INTERVAL: Duration = Duration::from_millis(2);
+const CANCEL_GROUP_INTERVAL: Duration = Duration::from_millis(2);
 
 /// From a failure streak of this length, every cancelled call counts. One impatient user no longer
 /// explains the streak.
-const STREAK_TO_COUNT_ALL: u32 = 3;
+const STREAK_TO_COUNT_ALL_CANCELS: u32 = 3;
 
 /// Counts calls that are cancelled together as one failure, such as the calls of a web page that
 /// its user leaves.
@@ -103,15 +103,15 @@ impl CancelGroups {
     ) -> bool {
         // Calls are not grouped if the user has set `cancelled`. Nor are they if they are as old as
         // a long poll, because no web page waits that long.
-        if config.cancelled != Cancelled::Ignore || age >= LONG_POLL {
+        if config.cancelled != Cancelled::Ignore || age >= LONG_POLL_MIN_AGE {
             return true;
         }
-        let is_apart = |last| now.saturating_duration_since(last) >= GROUP_INTERVAL;
+        let is_apart = |last| now.saturating_duration_since(last) >= CANCEL_GROUP_INTERVAL;
         let counts = self.last_counted.is_none_or(is_apart);
         if counts {
             self.last_counted = Some(now);
         }
-        counts || streak >= STREAK_TO_COUNT_ALL
+        counts || streak >= STREAK_TO_COUNT_ALL_CANCELS
     }
 }
 
@@ -146,7 +146,7 @@ impl Cancellation {
             (Cancelled::Failure, _) => true,
             (Cancelled::FailureAfter(least), _) => least != Duration::MAX && age >= least,
             (Cancelled::Ignore, Self::Responded) => false,
-            (Cancelled::Ignore, Self::Dropped) if age >= LONG_POLL => false,
+            (Cancelled::Ignore, Self::Dropped) if age >= LONG_POLL_MIN_AGE => false,
             (Cancelled::Ignore, _) => {
                 *config.overdue_factor != 0 && has_hung(age, usual, *config.overdue_factor)
             }

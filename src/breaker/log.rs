@@ -16,7 +16,7 @@ use super::state::{Cause, Epoch, Opened, State, Transition};
 
 /// A circuit *flaps* if it opens again this often, each time less than [`TTL_FROM_END`] after it
 /// closed. The log then treats all openings as one outage, until the circuit stays closed.
-const REOPENINGS_TO_FLAP: u32 = 2;
+const REOPENINGS_FOR_FLAPPING: u32 = 2;
 
 #[derive(Debug)]
 pub(super) struct CircuitLog {
@@ -208,7 +208,7 @@ impl History {
             return LogEntry::Minor;
         }
         let is_flapping =
-            self.quick_reopenings >= REOPENINGS_TO_FLAP && !transition.is_after_expiry;
+            self.quick_reopenings >= REOPENINGS_FOR_FLAPPING && !transition.is_after_expiry;
         self.closed = Some(now);
         match self.outage.take_if(|_| !is_flapping) {
             Some(outage) => LogEntry::OutageEnds(outage),
@@ -247,7 +247,7 @@ impl History {
         } else {
             0
         };
-        Some(if self.quick_reopenings >= REOPENINGS_TO_FLAP {
+        Some(if self.quick_reopenings >= REOPENINGS_FOR_FLAPPING {
             LogEntry::FlappingBegins
         } else {
             LogEntry::OutageBegins

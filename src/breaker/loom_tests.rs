@@ -225,7 +225,7 @@ fn succeed(shards: &Shards, epoch: Epoch, role: Role, now: Instant) -> bool {
 }
 
 #[test]
-fn loom_call_counts_in_its_epoch_or_is_stale() {
+fn loom_call_never_counts_in_a_later_epoch() {
     for config in [config(), by_count()] {
         loom::model(move || {
             let now = time::now();

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn duration_max_means_no_limit_b3() {
+    fn largest_maximum_does_not_limit_the_open_duration_b3() {
         let base = config(Duration::MAX, Duration::MAX, Ratio::ONE);
         assert_eq!(jittered_duration(&base, 0, u64::MAX), Duration::MAX);
         let uncapped = config(SECOND, Duration::MAX, Ratio::ONE);

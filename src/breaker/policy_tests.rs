@@ -233,7 +233,7 @@ fn hung_probe_reopens_circuit_as_of_its_time_limit_b4() {
 }
 
 #[test]
-fn trip_pushback_opens_at_once_for_the_requested_duration() {
+fn pushback_in_trip_mode_opens_for_the_requested_duration() {
     let none = counts(1, 1, 0);
     for (wait, open) in [
         (SECOND, SECOND),
@@ -257,7 +257,7 @@ fn trip_pushback_opens_at_once_for_the_requested_duration() {
 }
 
 #[test]
-fn trip_pushback_never_shortens_the_backoff() {
+fn pushback_in_trip_mode_never_shortens_the_backoff() {
     let mut fixture = Fixture::new(config());
     fixture.trip();
     for (wait, open) in [(SECOND, 10), (SECOND, 20), (70 * SECOND, 70), (SECOND, 80)] {
@@ -271,7 +271,7 @@ fn trip_pushback_never_shortens_the_backoff() {
 }
 
 #[test]
-fn extend_pushback_only_lengthens_the_open_duration() {
+fn pushback_in_extend_mode_only_lengthens_the_open_duration() {
     for (wait, open) in [(SECOND, 5), (60 * SECOND, 60), (Duration::MAX, 300)] {
         let config = config().pushback(OnPushback::Extend);
         let mut fixture = Fixture::new(config);
@@ -298,7 +298,7 @@ fn ignored_pushback_counts_as_plain_failure() {
 }
 
 #[test]
-fn probe_with_trip_pushback_reopens_at_once() {
+fn probe_with_pushback_in_trip_mode_reopens_at_once() {
     let mut fixture = Fixture::new(config());
     fixture.trip();
     fixture.now = fixture.open_until().unwrap();

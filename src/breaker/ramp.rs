@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::time::{self, Instant};
 use crate::value::Ratio;
 
-const WHOLE: u32 = Ratio::ONE.millionths();
+const CREDIT_PER_CALL: u32 = Ratio::ONE.millionths();
 
 /// Admits a share of calls that grows linearly from a floor to 100 %.
 ///
@@ -27,7 +27,7 @@ impl Ramp {
             started,
             length,
             floor,
-            credit: WHOLE.saturating_sub(floor.millionths()),
+            credit: CREDIT_PER_CALL.saturating_sub(floor.millionths()),
         }
     }
 
@@ -39,7 +39,7 @@ impl Ramp {
     pub(super) fn admit(&mut self, now: Instant) -> Result<(), Option<Instant>> {
         let share = self.share(now.saturating_duration_since(self.started));
         self.credit = self.credit.saturating_add(share);
-        let rest = self.credit.checked_sub(WHOLE);
+        let rest = self.credit.checked_sub(CREDIT_PER_CALL);
         self.credit = rest.ok_or_else(|| time::after(self.started, self.length))?;
         Ok(())
     }
@@ -47,12 +47,12 @@ impl Ramp {
     /// Returns the current share in millionths.
     fn share(&self, elapsed: Duration) -> u32 {
         let floor = self.floor.millionths();
-        let missing = u128::from(WHOLE.saturating_sub(floor));
+        let missing = u128::from(CREDIT_PER_CALL.saturating_sub(floor));
         let grown = missing
             .saturating_mul(elapsed.as_nanos())
             .checked_div(self.length.as_nanos())
             .unwrap_or(missing);
-        floor.saturating_add(u32::try_from(grown).unwrap_or(WHOLE))
+        floor.saturating_add(u32::try_from(grown).unwrap_or(CREDIT_PER_CALL))
     }
 }
 
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn full_floor_admits_all_and_endless_ramp_keeps_floor() {
+    fn ramp_from_100_percent_or_without_end_keeps_its_share() {
         let start = time::now();
         let mut full = Ramp::new(start, LENGTH, Ratio::ONE);
         assert_eq!(admitted(&mut full, start, 100), 100);

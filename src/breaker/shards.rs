@@ -9,7 +9,7 @@ use crate::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use crate::sync::{Lock, MutexGuard, Sharded};
 use crate::time::{self, Instant};
 
-use super::config::{BreakerConfig, CONSECUTIVE_MAX};
+use super::config::{BreakerConfig, CONSECUTIVE_FAILURES_MAX};
 use super::hung_calls::{InFlight, Period};
 use super::opening::CallStats;
 use super::permit::{Permit, Role};
@@ -182,7 +182,7 @@ impl Shards {
     fn count_consecutive(&self, failed: bool) {
         let count = &self.consecutive_failures;
         if failed {
-            let next = |count: u32| Some(count.saturating_add(1).min(CONSECUTIVE_MAX));
+            let next = |count: u32| Some(count.saturating_add(1).min(CONSECUTIVE_FAILURES_MAX));
             let _ = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
         } else if count.load(Ordering::Relaxed) != 0 {
             // Healthy calls only read, so threads do not contend for the cache line.
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn success_resets_count_and_other_epochs_are_ignored() {
+    fn success_resets_failure_streak_and_other_epochs_are_ignored() {
         let (shards, second) = (shards(), FIRST.next());
         record(&shards, FIRST, true);
         assert_eq!(record(&shards, FIRST, true), 2);
@@ -390,13 +390,13 @@ mod tests {
     }
 
     #[test]
-    fn consecutive_failures_saturate() {
+    fn count_of_consecutive_failures_stops_at_its_maximum() {
         let shards = Shards {
-            consecutive_failures: AtomicU32::new(CONSECUTIVE_MAX - 1),
+            consecutive_failures: AtomicU32::new(CONSECUTIVE_FAILURES_MAX - 1),
             ..shards()
         };
         record(&shards, FIRST, true);
-        assert_eq!(record(&shards, FIRST, true), CONSECUTIVE_MAX);
+        assert_eq!(record(&shards, FIRST, true), CONSECUTIVE_FAILURES_MAX);
         assert_eq!(record(&shards, FIRST, false), 0);
     }
 }

@@ -77,7 +77,7 @@ impl ConcurrencyConfig {
 struct InFlightCounts(AtomicU64);
 
 const ONE_CALL: u64 = 1 << 32;
-const ONE_EXTRA: u64 = 1;
+const ONE_EXTRA_ATTEMPT: u64 = 1;
 
 impl InFlightCounts {
     fn unpack(word: u64) -> (u64, u64) {
@@ -101,7 +101,8 @@ impl InFlightCounts {
     fn try_start_extra(&self, bound: impl Fn(u64) -> u64) -> bool {
         let next = |word| {
             let (calls, extras) = Self::unpack(word);
-            (extras < bound(calls).min(ONE_CALL - 1)).then(|| word.saturating_add(ONE_EXTRA))
+            (extras < bound(calls).min(ONE_CALL - 1))
+                .then(|| word.saturating_add(ONE_EXTRA_ATTEMPT))
         };
         self.0
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next)
@@ -109,7 +110,7 @@ impl InFlightCounts {
     }
 
     fn end_extra(&self) {
-        self.0.fetch_sub(ONE_EXTRA, Ordering::Relaxed);
+        self.0.fetch_sub(ONE_EXTRA_ATTEMPT, Ordering::Relaxed);
     }
 }
 

@@ -25,7 +25,7 @@ fn withdraw_all(window: &mut Window) -> u64 {
 }
 
 #[test]
-fn calls_count_for_ten_slots_and_retries_for_eleven_w1() {
+fn calls_expire_after_ten_slots_and_retries_after_eleven_w1() {
     let start = time::now();
     for (after, balance) in [(0, 20), (9, 20), (10, 0), (11, 0)] {
         let mut window = Window::new(config(20, 0), start);

@@ -376,7 +376,7 @@ impl BulkheadConfig {
         }
     }
 
-    /// Returns the number of waiting calls at which calls of this level are rejected.
+    /// Returns the number of waiting calls at which calls of this priority are rejected.
     pub(super) fn queue_limit_for(&self, level: Priority) -> u32 {
         let quarters = match level {
             Priority::Critical => 4,
@@ -461,7 +461,7 @@ mod tests {
     }
 
     #[test]
-    fn each_level_fills_its_share_of_the_queue() {
+    fn each_priority_fills_its_share_of_the_queue() {
         let by_priority = BulkheadConfig::default().by_priority(true);
         for (queue, shares) in [
             (0, [0, 0, 0, 0]),

@@ -16,9 +16,9 @@
 //! - I1: the limit changes at most once for each window, and stays within its range.
 //! - I2: a call that began before the last decision does not count for the next one.
 //! - I3: the limit does not grow while less than half of it is used, until it returns to its
-//!   maximum after [`WINDOWS_TO_RESET`] windows.
-//! - I4: the baseline grows only after [`WINDOWS_TO_REBASE`] consecutive slow windows, which began
-//!   with an experiment.
+//!   maximum after [`WINDOWS_BEFORE_LIMIT_RESET`] windows.
+//! - I4: the baseline grows only after [`SLOW_WINDOWS_BEFORE_NEW_BASELINE`] consecutive slow
+//!   windows, which began with an experiment.
 //! - I5: an overload result does not count toward the latency, because a fast rejection is not a
 //!   fast response.
 //! - I6: an upload that times out is not an overload if a later call got its response without
@@ -42,11 +42,11 @@ use std::time::Duration;
 use growth::Growth;
 use pressure::{Pressure, TTL_FROM_START};
 pub(super) use window::Sample;
-use window::{HALF_MIN_CALLS, Window};
+use window::{HALF_WINDOW_MIN_CALLS, Window};
 
 /// The limit settles where calls take this multiple of the baseline. With a value of 2, the
 /// service's queue is so short that it sometimes runs empty and leaves workers idle.
-const TOLERANCE: f64 = 2.5;
+const TARGET_LATENCY_RATIO: f64 = 2.5;
 /// The limit changes by at most this factor in one window, like TCP's congestion window.
 const MAX_STEP: f64 = 2.0;
 /// Two mean latencies count as different if one exceeds this multiple of the other.
@@ -54,26 +54,27 @@ const SIGNIFICANT_RATIO: f64 = 1.1;
 /// At startup, assume a queue if latency in the first window exceeds this multiple of the first ten
 /// calls' latency.
 const STARTUP_QUEUE_RATIO: f64 = 1.5;
-/// An experiment ends when the calls in flight have fallen to this share of their earlier number.
-/// If calls were queueing, they are clearly faster by then.
+/// An experiment with a lower limit ends when the calls in flight have fallen to this share of
+/// their earlier number. If calls were queueing, they are clearly faster by then.
 const EXPERIMENT_END_SHARE: f64 = 0.65;
-/// Without a sign of a queue, an experiment needs this many calls since the last one, for each call
-/// in flight. Experiments then reject less than 1 % of all calls.
+/// Without a sign of a queue, an experiment with a lower limit needs this many calls since the last
+/// experiment, for each call in flight. Experiments then reject less than 1 % of all calls.
 const CALLS_PER_EXPERIMENT: f64 = 600.0;
 /// A stable limit grows by this share of its square root per window, half as much as in Netflix's
-/// algorithm. Otherwise a service whose latency is just at [`TOLERANCE`] would keep a low limit.
+/// algorithm. Otherwise a service whose latency is just at [`TARGET_LATENCY_RATIO`] would keep a
+/// low limit.
 const SLOW_GROWTH_SHARE: f64 = 0.5;
-/// The weight of one window when a stored latency moves down. One window that is fast by chance
-/// must not set the baseline.
+/// The smoothing weight of a new, lower latency in the baseline or the accepted latency. One
+/// measurement window that is fast by chance must not set the baseline.
 const SMOOTHING_WEIGHT: f64 = 0.1;
 /// A call that takes less than this share of the mean latency has not waited in a queue.
-const UNQUEUED_SHARE: f64 = 0.05;
+const UNQUEUED_LATENCY_SHARE: f64 = 0.05;
 /// The limit returns to its maximum after this many consecutive windows in which it was not
 /// reached. That leaves enough permits if calls become longer.
-const WINDOWS_TO_RESET: u32 = 20;
+const WINDOWS_BEFORE_LIMIT_RESET: u32 = 20;
 /// After this many consecutive slow windows, the service itself must have become slower, so the
 /// baseline is replaced. Clients that share a queue would have emptied it sooner.
-const WINDOWS_TO_REBASE: u32 = 150;
+const SLOW_WINDOWS_BEFORE_NEW_BASELINE: u32 = 150;
 /// The new baseline is this share of the lowest latency in the slow windows. It is below 1, because
 /// that latency may include queueing.
 const NEW_BASELINE_RATIO: f64 = 0.6;
@@ -96,9 +97,10 @@ pub(super) struct Gradient {
     /// True if the calls in flight have reached the maximum limit, or a tenth of a window's calls
     /// met an overload. The service may then have a queue that its fast calls bypass.
     was_saturated: bool,
-    /// The number of calls since the last experiment.
+    /// The number of calls since the last experiment with a lower limit.
     calls_since_experiment: u32,
-    /// The latest start time of a call that succeeded within [`TOLERANCE`] times the baseline.
+    /// The latest start time of a call that succeeded within [`TARGET_LATENCY_RATIO`] times the
+    /// baseline.
     last_fast_start: Duration,
     pressure: Pressure,
     window: Window,
@@ -112,12 +114,12 @@ enum State {
     Experimenting(Experiment),
     /// The limit keeps the service's queue short, and grows slowly.
     Limiting,
-    /// A lower limit did not reduce this latency, so it is accepted for now. The limit grows
-    /// slowly.
+    /// A lower limit did not reduce the latency, so the latency in this variant is accepted for
+    /// now. The limit grows slowly.
     Accepting(f64),
 }
 
-/// The values at the start of an experiment.
+/// The values from before the limit was lowered to test whether calls become faster.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Experiment {
     limit: f64,
@@ -180,7 +182,8 @@ impl Gradient {
         self.set_limit(MAX_STEP * self.limit);
     }
 
-    /// Adds a call to the window, unless the window is closed. `in_flight` includes the call.
+    /// Adds a call to the current measurement window, unless that takes no more calls. `in_flight`
+    /// includes the call.
     pub(super) fn begin(&mut self, in_flight: u32, now: Duration) -> Option<Sample> {
         self.decide_if_complete(now);
         let is_busy = in_flight > self.limit().div_ceil(4);
@@ -201,14 +204,14 @@ impl Gradient {
 
     /// Records the end of a call.
     pub(super) fn end(&mut self, sample: Sample, signal: Signal, now: Duration) {
-        let tolerated = TOLERANCE * self.baseline.unwrap_or(f64::MAX);
+        let tolerated = TARGET_LATENCY_RATIO * self.baseline.unwrap_or(f64::MAX);
         let signal = match signal {
             Signal::Success if sample.seconds(now) <= tolerated => {
                 self.last_fast_start = self.last_fast_start.max(sample.began());
                 signal
             }
-            // A queue would have delayed the later call too. So the cause was a slow upload, not
-            // the service.
+            // A call that began later was fast, and a queue would have delayed it too. So the cause
+            // was a slow upload, not the service.
             Signal::Overload if sample.may_upload && self.last_fast_start > sample.began() => {
                 Signal::Other
             }
@@ -262,7 +265,7 @@ impl Gradient {
         } else {
             self.windows_below_limit.saturating_add(1)
         };
-        if self.windows_below_limit >= WINDOWS_TO_RESET {
+        if self.windows_below_limit >= WINDOWS_BEFORE_LIMIT_RESET {
             self.limit = self.max;
             if !matches!(self.state, State::Accepting(_)) {
                 self.state = State::NoQueue;
@@ -290,7 +293,7 @@ impl Gradient {
                 self.growth.assume_rises();
             }
         }
-        let tolerated = TOLERANCE * self.update_baseline(high);
+        let tolerated = TARGET_LATENCY_RATIO * self.update_baseline(high);
         let (is_slow, in_flight) = (low > tolerated, window.mean_in_flight());
         let experimenting = |limit, latency| {
             State::Experimenting(Experiment {
@@ -301,7 +304,8 @@ impl Gradient {
         };
         let is_finished =
             |experiment: Experiment| in_flight <= EXPERIMENT_END_SHARE * experiment.in_flight;
-        let has_no_queue = window.has_calls_within(UNQUEUED_SHARE * latency) && !self.was_saturated;
+        let has_no_queue =
+            window.has_calls_within(UNQUEUED_LATENCY_SHARE * latency) && !self.was_saturated;
         self.state = match self.state {
             _ if is_slow && has_no_queue => State::NoQueue,
             State::NoQueue if !is_slow || !self.suspects_queue(window, tolerated) => State::NoQueue,
@@ -340,7 +344,7 @@ impl Gradient {
         // If each caller waits for its previous call, a queue has a constant length and shows no
         // growth. Only an occasional experiment can find it.
         let required_calls =
-            CALLS_PER_EXPERIMENT * (window.mean_in_flight() + f64::from(HALF_MIN_CALLS));
+            CALLS_PER_EXPERIMENT * (window.mean_in_flight() + f64::from(HALF_WINDOW_MIN_CALLS));
         let has_enough_calls = f64::from(self.calls_since_experiment) >= required_calls;
         let are_all_slow = !window.halves.iter().any(|it| it.has_call_within(tolerated));
         self.growth.shows_queue() || self.was_saturated || (has_enough_calls && are_all_slow)
@@ -350,12 +354,13 @@ impl Gradient {
     fn update_baseline(&mut self, latency: f64) -> f64 {
         let mut baseline = decay_toward(self.baseline.unwrap_or(latency), latency);
         let has_experimented = self.state != State::NoQueue || self.slow_streak.is_some();
-        let is_slow = has_experimented && latency > SIGNIFICANT_RATIO * TOLERANCE * baseline;
+        let is_slow =
+            has_experimented && latency > SIGNIFICANT_RATIO * TARGET_LATENCY_RATIO * baseline;
         let (windows, shortest) = self.slow_streak.unwrap_or((0, latency));
         self.slow_streak = is_slow.then(|| (windows.saturating_add(1), shortest.min(latency)));
         if let Some((_, shortest)) = self
             .slow_streak
-            .take_if(|(windows, _)| *windows >= WINDOWS_TO_REBASE)
+            .take_if(|(windows, _)| *windows >= SLOW_WINDOWS_BEFORE_NEW_BASELINE)
         {
             baseline = NEW_BASELINE_RATIO * shortest;
         }
@@ -367,7 +372,8 @@ impl Gradient {
     }
 }
 
-/// Moves `old` a step toward `new` if `new` is lower. Otherwise returns `old`.
+/// Moves `old` toward `new` by [`SMOOTHING_WEIGHT`] of their difference, if `new` is lower.
+/// Otherwise returns `old`.
 fn decay_toward(old: f64, new: f64) -> f64 {
     old + SMOOTHING_WEIGHT * (new - old).min(0.0)
 }

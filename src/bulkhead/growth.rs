@@ -9,17 +9,18 @@
 use super::window::MIN_RESULTS;
 
 /// Behind a long queue, even the fastest call takes more than this share of the mean latency.
-const QUEUED_SHARE: f64 = 0.3;
-/// The lowest latency of a group varies by chance, by this share of its distance from the mean.
+const QUEUED_LATENCY_SHARE: f64 = 0.3;
+/// The lowest latency of a group of calls varies by chance, by this share of its distance from the
+/// mean.
 const NOISE_SHARE: f64 = 0.25;
 /// Smaller relative changes of the lowest latency, or of the calls in flight, are ignored.
 const MIN_CHANGE: f64 = 0.05;
 /// The lowest latency must rise this often to show a queue. A new mix of requests causes only one
 /// rise.
-const RISES_FOR_QUEUE: u32 = 2;
-/// The count of rises is reset after this many groups without a change. Otherwise separate changes
-/// of the request mix would add up.
-const GROUPS_TO_RESET: u32 = 6;
+const LATENCY_RISES_FOR_QUEUE: u32 = 2;
+/// The count of rises in the lowest latency is reset after this many groups of calls without a
+/// change. Otherwise separate changes of the request mix would add up.
+const STABLE_GROUPS_BEFORE_RESET: u32 = 6;
 
 /// The successful calls in one part of a window. Durations are in seconds.
 #[derive(Clone, Copy, Debug, Default)]
@@ -33,12 +34,14 @@ pub(super) struct CallGroup {
 /// Counts the recent rises of the lowest latency.
 #[derive(Debug, Default)]
 pub(super) struct Growth {
-    /// The group with which new groups are compared. It is replaced at each rise, fall or reset.
+    /// The group of calls with which new groups are compared. It is replaced when the lowest
+    /// latency rises or falls, and after [`STABLE_GROUPS_BEFORE_RESET`] groups without a change.
     reference: Option<GroupStats>,
     rises: u32,
-    /// The number of groups since `reference` was replaced.
+    /// The number of groups of calls since `reference` was replaced.
     groups_since_reference: u32,
-    /// True if even the fastest call of the last group took over [`QUEUED_SHARE`] of the mean.
+    /// True if even the fastest call of the last group took over [`QUEUED_LATENCY_SHARE`] of the
+    /// mean.
     are_all_delayed: bool,
 }
 
@@ -82,18 +85,18 @@ impl Growth {
             return;
         };
         let old = *self.reference.get_or_insert(new);
-        self.are_all_delayed = new.fastest > QUEUED_SHARE * new.mean;
+        self.are_all_delayed = new.fastest > QUEUED_LATENCY_SHARE * new.mean;
         self.groups_since_reference = self.groups_since_reference.saturating_add(1);
         let noise = NOISE_SHARE * (new.mean - new.fastest) + MIN_CHANGE * new.fastest;
         let has_risen = new.fastest > old.fastest + noise;
         if has_risen
             || new.fastest < old.fastest - noise
-            || self.groups_since_reference >= GROUPS_TO_RESET
+            || self.groups_since_reference >= STABLE_GROUPS_BEFORE_RESET
         {
             let has_load_risen = new.in_flight > (1.0 + MIN_CHANGE) * old.in_flight;
             self.rises = match has_risen {
                 true if has_load_risen => self.rises.saturating_add(1),
-                _ if self.groups_since_reference >= GROUPS_TO_RESET => 0,
+                _ if self.groups_since_reference >= STABLE_GROUPS_BEFORE_RESET => 0,
                 true => self.rises,
                 false => self.rises.saturating_sub(1),
             };
@@ -101,13 +104,13 @@ impl Growth {
         }
     }
 
-    /// Sets the count of rises to its threshold, for a queue that grew too early to be measured
-    /// over several groups.
+    /// Assumes that the lowest latency has risen often enough to show a queue. This is for a queue
+    /// that grew too early to be measured over several groups of calls.
     pub(super) const fn assume_rises(&mut self) {
-        self.rises = RISES_FOR_QUEUE;
+        self.rises = LATENCY_RISES_FOR_QUEUE;
     }
 
     pub(super) const fn shows_queue(&self) -> bool {
-        self.rises >= RISES_FOR_QUEUE && self.are_all_delayed
+        self.rises >= LATENCY_RISES_FOR_QUEUE && self.are_all_delayed
     }
 }

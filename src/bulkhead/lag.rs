@@ -28,13 +28,13 @@ use tokio::task;
 use crate::sync::Lock;
 use crate::time::{self, Instant};
 
-/// The shortest time between two probes of a thread.
+/// The shortest time between two probes, the empty tasks that measure a thread's lag.
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A longer gap between two tasks is a stall. It counts as only this long, unless another stall
-/// follows within [`STALL_MEMORY`].
+/// follows within [`STALL_REPEAT_WINDOW`].
 pub(super) const STALL_THRESHOLD: Duration = Duration::from_millis(50);
-const STALL_MEMORY: Duration = Duration::from_secs(10);
+const STALL_REPEAT_WINDOW: Duration = Duration::from_secs(10);
 
 /// The number of recent calls over which the work per call is averaged.
 const RECENT_CALLS: u32 = 64;
@@ -70,8 +70,8 @@ pub(super) fn resume() {
     });
 }
 
-/// Calls `then` with this thread's meter, and a flag that is true if the current task was also its
-/// previous user.
+/// Calls `then` with this thread's meter, and a flag that is true if the current task was also the
+/// last one to use the meter.
 fn with_meter<T: Default>(then: impl FnOnce(&mut LagMeter, bool) -> T) -> T {
     let Some(task) = task::try_id() else {
         return T::default();
@@ -100,7 +100,8 @@ impl LagMeter {
     }
 }
 
-/// The newest probe that has run.
+/// The newest probe task that has run. `stamp` is the value of `LagTracker::clock` when it was
+/// sent, and `at` is the time at which it ran.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ProbeResult {
     pub(super) stamp: Duration,
@@ -148,12 +149,13 @@ impl Drop for Probe {
 /// The lag of one thread, as a new call finds it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Reading {
-    /// The time since this round began.
+    /// The time since this round began. In one round, a thread reads its sockets and runs all ready
+    /// tasks.
     pub(super) age: Duration,
-    /// The work that ran after the last call of the previous round, unless the thread was idle
-    /// since.
+    /// The time that tasks ran after the last call of the scheduler's previous round, unless the
+    /// thread was idle since.
     pub(super) carried_over: Duration,
-    /// The expected work of the calls that this round has admitted.
+    /// The expected CPU time of the calls that were admitted in the scheduler's current round.
     pub(super) admitted: Duration,
 }
 
@@ -170,20 +172,20 @@ pub(super) struct LagTracker {
     ready_since: Duration,
     /// The value of `clock` at the last call.
     last_call: Duration,
-    /// The work that ran after the last call of the previous round, and the stamp of the probe that
-    /// ends this round.
+    /// The time that tasks ran after the last call of the scheduler's previous round, and the value
+    /// of `clock` for the probe task that ends this round.
     carried_over: (Duration, Duration),
     /// The total busy time of the recent calls, and their number. They give `mean_work`.
     recent: (Duration, u32),
     mean_work: Duration,
-    /// The number of calls that this round has admitted.
+    /// The number of calls that were admitted in the scheduler's current round.
     admitted: u32,
     /// The end and the length of the last stall.
     last_stall: Option<(Instant, Duration)>,
 }
 
 impl LagTracker {
-    /// Records a new call. Returns its lag, and the stamp of a probe if one must be sent.
+    /// Records a new call. Returns its lag, and the timestamp for a probe task if one must be sent.
     pub(super) fn record_call(
         &mut self,
         now: Instant,
@@ -209,7 +211,7 @@ impl LagTracker {
         self.admitted = self.admitted.saturating_add(1);
     }
 
-    /// Records that a task runs. Returns the stamp of a probe if one must be sent.
+    /// Records that a task runs. Returns the timestamp for a probe task if one must be sent.
     pub(super) fn record_task(
         &mut self,
         now: Instant,
@@ -265,7 +267,7 @@ impl LagTracker {
             return gap;
         }
         match self.last_stall.replace((now, gap)) {
-            Some((end, before)) if now.saturating_duration_since(end) <= STALL_MEMORY => {
+            Some((end, before)) if now.saturating_duration_since(end) <= STALL_REPEAT_WINDOW => {
                 gap.min(before)
             }
             _ => STALL_THRESHOLD,

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_deadline_ends_a_wait_with_permit_i1() {
+    fn after_the_permit_only_the_deadline_ends_the_wait_i1() {
         let now = time::now();
         let mut wait = Wait::for_permit(now, Deadline::at(now + 2 * SECOND), settings(SECOND));
         assert_eq!(wait.admit(now + SECOND), None, "late, but it came");
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn passed_deadline_takes_precedence_i2() {
+    fn passed_deadline_takes_precedence_over_max_wait_i2() {
         let now = time::now();
         let mut wait = Wait::for_permit(now, Deadline::at(now + 2 * SECOND), settings(SECOND));
         let late = now + 2 * SECOND;

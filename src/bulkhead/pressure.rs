@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
-/// Pressure lasts for these times after the start and after the end of the call that showed it.
-/// Both are copies of the constants in `failure_history.rs`.
+/// An overload is remembered for these times after the start and after the end of the call that
+/// showed it. Both are copies of the constants in `failure_history.rs`.
 pub(super) const TTL_FROM_START: Duration = Duration::from_secs(55);
 const TTL_FROM_END: Duration = Duration::from_secs(25);
 
@@ -18,14 +18,14 @@ const TTL_FROM_END: Duration = Duration::from_secs(25);
 const DELAY_RATIO: f64 = 2.0;
 /// If the load is 10 % above capacity, a limit that has just grown is reached again within this
 /// multiple of a call's latency.
-const LATENCIES_TO_REFILL: f64 = 20.0;
+const LATENCIES_TO_REACH_LIMIT: f64 = 20.0;
 /// The weight of one success in the moving mean of the latency.
 const SMOOTHING_WEIGHT: f64 = 0.1;
 
 /// The latest signs of overload. Points in time are durations since any fixed instant.
 #[derive(Debug, Default)]
 pub(super) struct Pressure {
-    /// The time at which the pressure expires, or `None` if there has been no pressure.
+    /// The time at which the last sign of overload expires, or `None` if there has been none.
     expires: Option<Duration>,
     /// The last time at which the limit was reached or lowered.
     last_full: Option<Duration>,
@@ -38,8 +38,8 @@ impl Pressure {
     /// with long calls it can take minutes until the service queues again. `is_busy` is true if
     /// over a quarter of the limit is used.
     pub(super) fn has_expired(&self, is_busy: bool, now: Duration) -> bool {
-        let refill_seconds =
-            (LATENCIES_TO_REFILL * self.mean_sqrt_latency.powi(2)).max(TTL_FROM_END.as_secs_f64());
+        let refill_seconds = (LATENCIES_TO_REACH_LIMIT * self.mean_sqrt_latency.powi(2))
+            .max(TTL_FROM_END.as_secs_f64());
         let is_recent = |full| now.saturating_sub(full).as_secs_f64() < refill_seconds;
         let is_in_use = is_busy && self.last_full.is_some_and(is_recent);
         !is_in_use && self.expires.is_some_and(|expires| expires <= now)

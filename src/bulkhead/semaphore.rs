@@ -3,8 +3,8 @@
 //! # Invariants
 //! - I1: a permit is granted only while fewer calls are in flight than the limit. If the limit is
 //!   lowered below that number, no permit is granted until enough are released.
-//! - I2: the [`Gate`] (the lock-free path to a permit) is closed exactly while calls are waiting,
-//!   so a new call cannot overtake them.
+//! - I2: the [`FastPath`] (the lock-free path to a permit) is closed exactly while calls are
+//!   waiting, so a new call cannot overtake them.
 //! - I3: while calls are waiting, every free permit is granted to the next of them. The thread that
 //!   releases a permit, raises the limit or drops an unused grant does so before it returns.
 //! - I4: a call joins the queue only while the queue is shorter than its setting allows for the
@@ -28,7 +28,7 @@ use super::{BulkheadConfig, BulkheadSnapshot};
 /// Taking a free permit needs one compare-and-swap, and releasing it one subtraction.
 #[derive(Debug)]
 pub(super) struct Semaphore {
-    gate: Gate,
+    fast_path: FastPath,
     state: Lock<State>,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct WaitSettings {
 impl Semaphore {
     pub(super) fn new(config: BulkheadConfig) -> Self {
         Self {
-            gate: Gate::new(config.limit()),
+            fast_path: FastPath::new(config.limit()),
             state: Lock::new(State {
                 config,
                 adaptive_limit: None,
@@ -80,11 +80,11 @@ impl Semaphore {
         }
     }
 
-    /// Takes a permit or a slot in the queue, if either is free. Calls `arrival` only if there is
-    /// no free permit.
+    /// Takes a free permit, or else joins the queue if that is not full. Calls `arrival` only if
+    /// there is no free permit.
     #[inline]
     pub(super) fn acquire(&self, arrival: impl FnOnce() -> Arrival) -> AcquireResult {
-        if self.gate.enter() {
+        if self.fast_path.enter() {
             return AcquireResult::Permit;
         }
         self.acquire_slow(arrival())
@@ -102,7 +102,7 @@ impl Semaphore {
                 retry_hint: config.retry_hint,
             };
         }
-        if self.gate.enter_or_close() {
+        if self.fast_path.enter_or_close() {
             return AcquireResult::Permit;
         }
         let settings = WaitSettings {
@@ -130,7 +130,7 @@ impl Semaphore {
         let mut waker = None;
         let mut state = self.state.lock();
         let granted = state.waiters.leave(&ticket, &mut waker);
-        self.open_gate_if_queue_is_empty(&state);
+        self.open_fast_path_if_queue_is_empty(&state);
         drop(state);
         if granted {
             self.release();
@@ -140,7 +140,7 @@ impl Semaphore {
     /// Releases a permit.
     #[inline]
     pub(super) fn release(&self) {
-        if self.gate.leave() == GateState::Closed {
+        if self.fast_path.leave() == FastPathState::Closed {
             self.grant_free_permits();
         }
     }
@@ -158,7 +158,7 @@ impl Semaphore {
     fn change(&self, change: impl FnOnce(&mut State)) {
         let mut state = self.state.lock();
         change(&mut state);
-        self.open_gate_if_queue_is_empty(&state);
+        self.open_fast_path_if_queue_is_empty(&state);
         drop(state);
         self.grant_free_permits();
     }
@@ -170,11 +170,11 @@ impl Semaphore {
     }
 
     pub(super) fn in_flight(&self) -> u32 {
-        self.gate.in_flight()
+        self.fast_path.in_flight()
     }
 
-    /// Returns true if permits are free, but only for calls above this level. Calls that arrive at
-    /// the same moment can exceed the share of their level, but never the limit.
+    /// Returns true if permits are free, but reserved for calls of a priority above `level`. Calls
+    /// that arrive at the same moment can exceed the share of their level, but never the limit.
     pub(super) fn is_reserved_above(&self, level: Priority) -> bool {
         let percent = match level {
             Priority::Critical => 100,
@@ -182,7 +182,7 @@ impl Semaphore {
             Priority::Low => 75,
             Priority::Background => 50,
         };
-        let word = self.gate.read();
+        let word = self.fast_path.read();
         let share = limit(word).saturating_mul(percent).div_ceil(100);
         (share..limit(word)).contains(&in_flight(word))
     }
@@ -190,7 +190,7 @@ impl Semaphore {
     pub(super) fn snapshot(&self) -> BulkheadSnapshot {
         let state = self.state.lock();
         BulkheadSnapshot {
-            in_flight: self.gate.in_flight(),
+            in_flight: self.fast_path.in_flight(),
             limit: state.adaptive_limit.unwrap_or(state.config.permits()),
             waiting: state.waiters.waiting(),
             config: state.config.clone(),
@@ -208,12 +208,12 @@ impl Semaphore {
     /// Grants permits until one goes to a call that must be woken. Returns its waker.
     fn grant(&self) -> Option<Waker> {
         let mut state = self.state.lock();
-        while state.waiters.waiting() > 0 && self.gate.enter_closed(state.limit()) {
+        while state.waiters.waiting() > 0 && self.fast_path.enter_closed(state.limit()) {
             let State {
                 config, waiters, ..
             } = &mut *state;
             let waker = waiters.grant(config.serves_newest_first(waiters.waiting()));
-            self.open_gate_if_queue_is_empty(&state);
+            self.open_fast_path_if_queue_is_empty(&state);
             if waker.is_some() {
                 return waker;
             }
@@ -221,20 +221,20 @@ impl Semaphore {
         None
     }
 
-    fn open_gate_if_queue_is_empty(&self, state: &State) {
+    fn open_fast_path_if_queue_is_empty(&self, state: &State) {
         if state.waiters.waiting() == 0 {
-            self.gate.open(state.limit());
+            self.fast_path.open(state.limit());
         }
     }
 }
 
-/// Admits calls while fewer are in flight than the limit. While the gate is closed, only the holder
-/// of the queue's lock admits calls.
+/// The lock-free fast path to a permit. It admits calls while fewer are in flight than the limit.
+/// While it is closed, only the holder of the queue's lock admits calls.
 ///
-/// The upper half of the word is the limit, or 0 if the gate is closed. The lower half is the
+/// The upper half of the word is the limit, or 0 if the fast path is closed. The lower half is the
 /// number of calls in flight.
 #[derive(Debug)]
-struct Gate(AtomicU64);
+struct FastPath(AtomicU64);
 
 const CLOSED: u64 = 0;
 
@@ -250,22 +250,23 @@ fn with_limit(word: u64, limit: u64) -> u64 {
     (limit << 32) | in_flight(word)
 }
 
-/// Whether the gate was open when a call left.
+/// Whether the fast path was open when a call released its permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
-enum GateState {
+enum FastPathState {
     /// No call is waiting, so the next new call can take the permit.
     Open,
     /// Calls are waiting, and the free permit belongs to one of them.
     Closed,
 }
 
-impl Gate {
+impl FastPath {
     fn new(limit: u32) -> Self {
         Self(AtomicU64::new(with_limit(0, limit.into())))
     }
 
-    /// Admits a call, unless the gate is closed or the limit is reached. Returns whether it did.
+    /// Admits a call, unless the fast path is closed or the limit is reached. Returns whether it
+    /// did.
     #[inline]
     fn enter(&self) -> bool {
         // Ordering: Acquire on success pairs with the Release in `leave`, so that the call sees the
@@ -278,23 +279,23 @@ impl Gate {
             .is_ok()
     }
 
-    /// Counts a call as ended.
+    /// Releases a permit, and returns whether the fast path was open.
     #[inline]
-    fn leave(&self) -> GateState {
+    fn leave(&self) -> FastPathState {
         // Ordering: Release pairs with the Acquire in `enter`. A thread that reads CLOSED here
-        // takes the queue's lock next. The lock holder closed the gate before that, so the thread
-        // gets the lock only after that holder has released it.
+        // takes the queue's lock next. The lock holder closed the fast path before that, so the
+        // thread gets the lock only after that holder has released it.
         match limit(self.0.fetch_sub(1, Ordering::Release)) {
-            CLOSED => GateState::Closed,
-            _ => GateState::Open,
+            CLOSED => FastPathState::Closed,
+            _ => FastPathState::Open,
         }
     }
 
-    /// Admits a call if the limit allows it, otherwise closes the gate. Returns whether the call
-    /// was admitted.
+    /// Admits a call if the limit allows it, otherwise closes the fast path. Returns whether the
+    /// call was admitted.
     ///
-    /// Both happen in one step, so that no call can leave unnoticed in between. Requires the
-    /// queue's lock.
+    /// The check and the change are one atomic operation, so that no permit is released unnoticed
+    /// in between. Requires the queue's lock.
     fn enter_or_close(&self) -> bool {
         // Ordering: as in `enter`.
         let before = self
@@ -309,10 +310,11 @@ impl Gate {
         before.is_ok_and(|word| in_flight(word) < limit(word))
     }
 
-    /// Admits a call through the closed gate, unless `limit` is reached. Returns whether it did.
-    /// Requires the queue's lock.
+    /// Takes a permit for a queued call while the lock-free fast path is closed to new calls.
+    /// Returns false if `limit` is reached. Requires the queue's lock.
     fn enter_closed(&self, limit: u32) -> bool {
-        // Ordering: as in `enter`. Between the two steps calls may leave, but none can enter.
+        // Ordering: as in `enter`. Between the load and the addition, calls may release permits,
+        // but none can take one.
         let free = in_flight(self.0.load(Ordering::Acquire)) < u64::from(limit);
         if free {
             self.0.fetch_add(1, Ordering::Acquire);
@@ -320,7 +322,7 @@ impl Gate {
         free
     }
 
-    /// Opens the gate, or changes the limit of an open one. Requires the queue's lock.
+    /// Opens the fast path, or changes the limit of an open one. Requires the queue's lock.
     fn open(&self, limit: u32) {
         // Ordering: Relaxed suffices; no other memory depends on the limit.
         let _ = self
@@ -335,14 +337,14 @@ impl Gate {
     }
 
     fn read(&self) -> u64 {
-        // Ordering: Relaxed suffices; no other memory depends on the numbers.
+        // Ordering: Relaxed suffices; no other memory depends on the limit or the count.
         self.0.load(Ordering::Relaxed)
     }
 }
 
 #[cfg(test)]
 impl Semaphore {
-    /// Returns the number of used slots for waiting calls, and the number of all slots.
+    /// Returns the number of queue entries in use, and the number of allocated entries.
     pub(super) fn slots(&self) -> (usize, usize) {
         self.state.lock().waiters.slots()
     }

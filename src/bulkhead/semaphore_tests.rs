@@ -43,7 +43,7 @@ fn released_permit_goes_to_waiting_call_not_new_one_i2() {
 }
 
 #[test]
-fn unused_grant_goes_to_the_next_call_i3() {
+fn granted_but_unused_permit_goes_to_the_next_call_i3() {
     let semaphore = Semaphore::new(config(1, 2));
     assert!(matches!(semaphore.acquire(arrival), AcquireResult::Permit));
     let (first, second) = (queued(&semaphore), queued(&semaphore));
@@ -144,34 +144,37 @@ fn wakers_may_reenter_and_panic_i5() {
 }
 
 #[test]
-fn open_gate_admits_up_to_its_limit() {
-    let gate = Gate::new(2);
-    assert_eq!([(); 4].map(|()| gate.enter()), [true, true, false, false]);
-    assert_eq!(gate.leave(), GateState::Open);
-    assert!(gate.enter() && !gate.enter());
+fn open_fast_path_admits_up_to_its_limit() {
+    let fast_path = FastPath::new(2);
+    assert_eq!(
+        [(); 4].map(|()| fast_path.enter()),
+        [true, true, false, false]
+    );
+    assert_eq!(fast_path.leave(), FastPathState::Open);
+    assert!(fast_path.enter() && !fast_path.enter());
 }
 
 #[test]
-fn closed_gate_admits_only_through_the_lock_holder() {
-    let gate = Gate::new(1);
-    assert!(gate.enter_or_close(), "below the limit");
-    assert!(!gate.enter_or_close(), "the gate is now closed");
-    assert_eq!(gate.leave(), GateState::Closed);
-    assert!(!gate.enter() && !gate.enter_or_close());
-    assert!(gate.enter_closed(1) && !gate.enter_closed(1));
-    gate.open(2);
-    assert!(gate.enter() && !gate.enter());
-    assert_eq!(gate.in_flight(), 2);
+fn closed_fast_path_admits_only_through_the_lock_holder() {
+    let fast_path = FastPath::new(1);
+    assert!(fast_path.enter_or_close(), "below the limit");
+    assert!(!fast_path.enter_or_close(), "the gate is now closed");
+    assert_eq!(fast_path.leave(), FastPathState::Closed);
+    assert!(!fast_path.enter() && !fast_path.enter_or_close());
+    assert!(fast_path.enter_closed(1) && !fast_path.enter_closed(1));
+    fast_path.open(2);
+    assert!(fast_path.enter() && !fast_path.enter());
+    assert_eq!(fast_path.in_flight(), 2);
 }
 
 #[test]
 fn lowered_limit_blocks_until_enough_calls_left() {
-    let gate = Gate::new(u32::MAX);
-    assert!(gate.enter() && gate.enter() && gate.enter());
-    gate.open(2);
-    assert!(!gate.enter());
-    let _ = gate.leave();
-    assert!(!gate.enter(), "two of two");
-    let _ = gate.leave();
-    assert!(gate.enter() && !gate.enter());
+    let fast_path = FastPath::new(u32::MAX);
+    assert!(fast_path.enter() && fast_path.enter() && fast_path.enter());
+    fast_path.open(2);
+    assert!(!fast_path.enter());
+    let _ = fast_path.leave();
+    assert!(!fast_path.enter(), "two of two");
+    let _ = fast_path.leave();
+    assert!(fast_path.enter() && !fast_path.enter());
 }

@@ -203,7 +203,7 @@ fn single_stall_rejects_nothing() {
 }
 
 #[test]
-fn stall_counts_only_if_it_repeats() {
+fn runtime_stall_counts_fully_as_lag_only_if_it_repeats() {
     let (start, mut lag) = (time::now(), LagTracker::default());
     let mut at = |millis| {
         lag.record_call(start + millis * MS, false, ProbeResult::default())

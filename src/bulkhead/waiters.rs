@@ -17,22 +17,24 @@ use std::time::Duration;
 use crate::context::Priority;
 use crate::time::Instant;
 
-/// A linked list for each level, in reusable slots.
+/// One linked list of waiting calls for each priority level. The nodes are reusable elements of
+/// `slots`.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     slots: Vec<Slot>,
     free: Link,
-    /// The lowest level first.
+    /// One list for each priority level, the lowest first.
     lists: [List; Priority::ALL.len()],
     waiting: u32,
 }
 
-/// The waiting calls of one level.
+/// The waiting calls of one priority level.
 #[derive(Debug, Default)]
 struct List {
     oldest: Link,
     newest: Link,
-    /// The time since which calls of this level or a higher one have been waiting without a break.
+    /// The time since which calls of this priority or a higher one have been waiting without a
+    /// break.
     backlog_since: Option<Instant>,
 }
 
@@ -70,13 +72,13 @@ impl Waiters {
         self.waiting
     }
 
-    /// Returns how long calls of this level or a higher one have been waiting without a break.
+    /// Returns how long calls of this priority or a higher one have been waiting without a break.
     pub(super) fn backlog_age(&mut self, level: Priority, now: Instant) -> Duration {
         let since = self.list(level).backlog_since;
         since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
     }
 
-    /// Adds a call behind all others of its level.
+    /// Adds a call behind all others of its priority.
     pub(super) fn push(&mut self, level: Priority, now: Instant) -> Ticket {
         let index = self.allocate_slot();
         for behind in Priority::ALL.into_iter().filter(|each| *each <= level) {
@@ -98,8 +100,8 @@ impl Waiters {
         Ticket { index, generation }
     }
 
-    /// Grants a permit to the newest or the oldest waiting call of the highest level. Returns its
-    /// waker, if it has been polled.
+    /// Grants a permit to the newest or the oldest waiting call of the highest priority. Returns
+    /// its waker, if it has been polled.
     pub(super) fn grant(&mut self, newest: bool) -> Option<Waker> {
         let list = self.lists.iter().rfind(|list| list.oldest.is_some())?;
         let index = if newest { list.newest } else { list.oldest }?;
@@ -185,7 +187,8 @@ impl Waiters {
         }
     }
 
-    /// Removes a waiting call from the list. Its slot stays in use.
+    /// Removes a waiting call from its linked list, and returns its waker. Its element of `slots`
+    /// stays in use.
     fn unlink(&mut self, index: u32) -> Option<Waker> {
         let Some(SlotState::Waiting {
             level,
@@ -232,7 +235,7 @@ impl Waiters {
 
 #[cfg(test)]
 impl Waiters {
-    /// Returns the number of used slots, and the number of all slots.
+    /// Returns the number of queue entries in use, and the number of allocated entries.
     pub(super) fn slots(&self) -> (usize, usize) {
         let free = |slot: &&Slot| matches!(slot.state, SlotState::Free { .. });
         let unused = self.slots.iter().filter(free).count();
@@ -286,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn used_ticket_has_no_effect_i3() {
+    fn old_ticket_does_not_affect_the_next_call_in_its_slot_i3() {
         let mut waiters = Waiters::default();
         let first = push(&mut waiters);
         waiters.leave(&first, &mut None);
@@ -301,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn higher_level_is_granted_first_i4() {
+    fn higher_priority_gets_a_permit_first_i4() {
         for newest in [false, true] {
             let mut waiters = Waiters::default();
             let tickets = Priority::ALL.map(|level| waiters.push(level, time::now()));
@@ -314,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn backlog_ignores_lower_levels() {
+    fn backlog_ignores_calls_of_lower_priority() {
         let now = time::now();
         let at = |millis| now + Duration::from_millis(millis);
         let mut waiters = Waiters::default();

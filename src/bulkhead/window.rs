@@ -12,8 +12,8 @@ const MIN_LATENCY: Duration = Duration::from_millis(1);
 /// Each half of a window collects calls for at least this time, and until it has this many. So a
 /// short pause of the service cannot fill a window, and the mean latency is accurate to about a
 /// third.
-const HALF_MIN_TIME: Duration = Duration::from_millis(125);
-pub(super) const HALF_MIN_CALLS: u32 = 25;
+const HALF_WINDOW_MIN_TIME: Duration = Duration::from_millis(125);
+pub(super) const HALF_WINDOW_MIN_CALLS: u32 = 25;
 /// With fewer results than this, a mean depends too much on chance.
 pub(super) const MIN_RESULTS: u32 = 10;
 /// One call in this many may be an outlier. A window does not wait for outliers, and fewer
@@ -42,9 +42,10 @@ pub(crate) struct Sample {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
-    /// The call belongs to no window, because it began while the window was closed.
+    /// The call belongs to no window, because it began after the current window stopped accepting
+    /// calls.
     Outside,
-    /// One of the first [`MIN_RESULTS`] calls of the first half.
+    /// One of the first [`MIN_RESULTS`] calls of the window's first half.
     Early,
     FirstHalf,
     SecondHalf,
@@ -117,7 +118,8 @@ impl Window {
         }
     }
 
-    /// Returns the next window, without the wait for results that it would derive from this one.
+    /// Returns the next window, with the minimum wait for results. Unlike `next`, it does not
+    /// derive that wait from this window's duration.
     pub(super) fn next_after_pause(&self, now: Duration) -> Self {
         Self {
             result_wait: Duration::ZERO,
@@ -144,10 +146,13 @@ impl Window {
         self.max_in_flight = self.max_in_flight.max(in_flight);
         self.sum_in_flight += f64::from(in_flight);
         let has_lasted = |time| is_short || now.saturating_sub(self.opened) >= time;
-        let is_in_second_half = self.calls > HALF_MIN_CALLS && has_lasted(HALF_MIN_TIME);
+        let is_in_second_half =
+            self.calls > HALF_WINDOW_MIN_CALLS && has_lasted(HALF_WINDOW_MIN_TIME);
         let second = &mut self.calls_in_second_half;
         *second = second.saturating_add(is_in_second_half.into());
-        if *second >= HALF_MIN_CALLS && has_lasted(HALF_MIN_TIME.saturating_add(HALF_MIN_TIME)) {
+        if *second >= HALF_WINDOW_MIN_CALLS
+            && has_lasted(HALF_WINDOW_MIN_TIME.saturating_add(HALF_WINDOW_MIN_TIME))
+        {
             self.closed = Some(now);
         }
         Some(Sample {
@@ -210,7 +215,7 @@ impl Window {
         self.overloads >= self.calls / CALLS_PER_OUTLIER
     }
 
-    /// Returns true if both halves have a success within this duration.
+    /// Returns true if each half of the window has a successful call that took at most `seconds`.
     pub(super) fn has_calls_within(&self, seconds: f64) -> bool {
         self.halves.iter().all(|half| half.has_call_within(seconds))
     }

@@ -21,7 +21,7 @@ use super::service::call_when_ready;
 use super::{CacheConfig, CacheLayer, EntryOf, Fetched, Read, Reuse, Rules, Storage};
 
 /// A refresh without waiters is cancelled after this multiple of `abandon_after`.
-const REFRESH_PERIODS: u32 = 10;
+const REFRESH_ABANDON_FACTOR: u32 = 10;
 
 pub(super) struct Fetch<R: Storage, K> {
     pub(super) layer: Arc<CacheLayer<R, K>>,
@@ -40,7 +40,7 @@ pub(super) struct Outcome<R: Storage> {
     degraded: Option<Degraded>,
 }
 
-/// The result for the waiters.
+/// The result for the calls that waited for another call's fetch.
 pub(super) enum WaiterResult<R: Storage> {
     Entry(EntryOf<R>),
     Error(Rejection),
@@ -154,7 +154,7 @@ impl<R: Storage, K> Fetch<R, K> {
         config: &CacheConfig,
     ) -> Option<F::Output> {
         let unwanted = async {
-            for _ in (0..REFRESH_PERIODS).take_while(|_| self.stale.is_some()) {
+            for _ in (0..REFRESH_ABANDON_FACTOR).take_while(|_| self.stale.is_some()) {
                 let end = time::after(time::now(), config.abandon_after);
                 let mut end = pin!(Timer::armed("cache", end));
                 poll_fn(|cx| end.as_mut().poll_fired(cx)).await;

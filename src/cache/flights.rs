@@ -2,9 +2,9 @@
 //! store.
 //!
 //! 1. A second fetch for a key and variant starts only if the latest is older than `abandon_after`.
-//! 2. Only a listed fetch stores its result. An invalidation removes the fetches of its key from
-//!    the list, so they store nothing, and later calls do not join them. A fetch that stores
-//!    removes the older ones too.
+//! 2. A fetch stores its result only while it is in the list `Table::listed`. An invalidation
+//!    removes the fetches of its key from the list, so they store nothing, and later calls do not
+//!    join them. A fetch that stores removes the older ones too.
 //! 3. A fetch leaves the list before its waiters wake.
 //! 4. Calls join only under the lock. So a fetch without waiters can end without losing one.
 
@@ -26,7 +26,7 @@ use super::CacheConfig;
 const UNSHARED_FOR: Duration = Duration::from_secs(10);
 
 /// The maximum number of keys that are remembered as unshared.
-const UNSHARED_MAX: usize = 4096;
+const UNSHARED_KEYS_MAX: usize = 4096;
 
 pub(super) struct Flights<K, T>(Lock<Table<K, T>>);
 
@@ -35,7 +35,7 @@ type Variants<T> = HashMap<Vec<u8>, Vec<Arc<Flight<T>>>>;
 
 struct Table<K, T> {
     listed: HashMap<K, Variants<T>>,
-    /// Includes the fetches that are no longer listed.
+    /// The number of running fetches, including those that were removed from `listed`.
     running: u32,
     /// The time until which calls do not wait for each other, by the hash of key and variant.
     unshared: HashMap<u64, Instant>,
@@ -74,7 +74,8 @@ pub(super) struct Subscription<T> {
     pub(super) priority: Priority,
 }
 
-/// The slot of a running fetch. Dropping it releases the slot and wakes the waiters.
+/// Counts a running fetch toward `fetches_max`. Dropping the ticket stops counting the fetch, and
+/// wakes the waiters.
 pub(super) struct Ticket<K: Hash + Eq, T> {
     flights: Arc<Flights<K, T>>,
     key: K,
@@ -138,14 +139,16 @@ impl<K: Hash + Eq + Clone, T> Flights<K, T> {
         Role::Leader(ticket, subscription)
     }
 
-    /// Removes the fetches of `key` from the list. `remove` drops its stored results.
+    /// Keeps the running fetches of `key` from storing results and from being joined. `remove`
+    /// drops the key's stored results.
     pub(super) fn invalidate(&self, key: &K, remove: impl FnOnce()) {
         let mut table = self.0.lock();
         table.listed.remove(key);
         remove();
     }
 
-    /// Removes the fetches of all keys from the list. `remove` drops all stored results.
+    /// Keeps all running fetches from storing results and from being joined. `remove` drops all
+    /// stored results.
     pub(super) fn clear(&self, remove: impl FnOnce()) {
         let mut table = self.0.lock();
         table.listed.clear();
@@ -168,8 +171,8 @@ impl<K: Hash + Eq, T> Table<K, T> {
         self.listed.hasher().hash_one((key, variant))
     }
 
-    /// Removes the fetch of `ticket` from the list. If it was listed, calls `store`, and removes
-    /// the older fetches too if that returns true.
+    /// Removes the fetch of `ticket` from `listed`. If it was there, calls `store`. If `store`
+    /// returns true, also removes the older fetches of the same key and variant.
     fn unlist(&mut self, ticket: &Ticket<K, T>, store: impl FnOnce() -> bool) -> Option<()> {
         let of_key = self.listed.get_mut(&ticket.key)?;
         let flights = of_key.get_mut(&ticket.variant)?;
@@ -203,7 +206,9 @@ impl<T: Clone> Subscription<T> {
 }
 
 impl<K: Hash + Eq, T> Ticket<K, T> {
-    /// Ends the fetch. Calls `store` if the fetch is still listed; it returns false for a failure.
+    /// Ends the fetch, and sends `outcome` to its waiters. Calls `store`, unless the key was
+    /// invalidated or a newer fetch has stored its result. `store` returns false if the fetch
+    /// failed.
     pub(super) fn finish(
         self,
         outcome: T,
@@ -217,7 +222,7 @@ impl<K: Hash + Eq, T> Ticket<K, T> {
         let had_waiters = self.flight.outcome.receiver_count() > 1;
         let was_unshared = table.unshared.remove(&hash).is_some();
         if !is_shared && (had_waiters || was_unshared) {
-            if table.unshared.len() >= UNSHARED_MAX {
+            if table.unshared.len() >= UNSHARED_KEYS_MAX {
                 table.unshared.clear();
             }
             let until = time::after(now, UNSHARED_FOR).unwrap_or(now);
@@ -225,7 +230,8 @@ impl<K: Hash + Eq, T> Ticket<K, T> {
         }
         drop(table);
         let flight = Arc::clone(&self.flight);
-        // A woken call may start the next fetch, and must find the slot free.
+        // A woken call may start the next fetch, so this one must no longer count toward
+        // `fetches_max`.
         drop(self);
         flight.outcome.send_replace(Some(outcome));
     }

@@ -18,14 +18,15 @@ use crate::time::{self, Instant};
 use super::{CacheConfig, Life};
 
 /// moka has one limit, and the layer has two. So a result's weight is the larger of its share of
-/// `capacity` and its share of `entries`. This is the maximum weight of the latter share.
-const ENTRY_WEIGHT: u64 = 1024;
+/// `capacity` and its share of `entries`. This is the most weight that a result gets for its share
+/// of `entries`.
+const MAX_ENTRY_WEIGHT: u64 = 1024;
 
 /// A stored result, with its freshness data.
 pub struct Entry<V> {
     pub(crate) value: V,
     pub(crate) life: Life,
-    /// The end of the last fetch that failed to refresh it.
+    /// The end of the last fetch that failed to refresh this result.
     pub(super) failed: Lock<Option<Instant>>,
 }
 
@@ -77,7 +78,8 @@ where
     pub(crate) fn get(&self, key: &K) -> Option<V> {
         let table = self.0.get();
         loop {
-            // An item without a value has just left the map, which may have a newer one.
+            // An item without a value has just been removed. The map may have a newer item for the
+            // key, so look again.
             if let Some(value) = table.items.get(key)?.value() {
                 return Some(value);
             }
@@ -195,7 +197,7 @@ where
         // than its share.
         let (entries, most) = (u64::from(config.entries), u64::from(u32::MAX - 1));
         let entry_weight = most.checked_div(entries.saturating_add(1));
-        let entry_weight = entry_weight.unwrap_or(1).clamp(1, ENTRY_WEIGHT);
+        let entry_weight = entry_weight.unwrap_or(1).clamp(1, MAX_ENTRY_WEIGHT);
         // The extra weight is too small for another result. It leaves space for the index items of
         // a few results.
         let weight_max = (entries.saturating_mul(entry_weight))
@@ -251,7 +253,7 @@ where
         self.items.insert(key, item);
     }
 
-    /// Returns false if no item had expired at `time`.
+    /// Removes the item that expired first. Returns false if no item had expired at `time`.
     fn remove_first_expired(&self, time: Instant) -> bool {
         let mut index = self.index.lock();
         let first = index.by_end.first_entry();

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn each_level_is_read_as_it_was_written() {
+    fn each_priority_is_read_as_it_was_written() {
         let mut message = Message(vec![b"low".to_vec(), b"low".to_vec()]);
         for level in Priority::ALL {
             level.write(&mut message);
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_value_is_the_default_level() {
+    fn unknown_value_is_read_as_the_default_priority() {
         assert_eq!(Priority::read(&Message(vec![])), None);
         let long = "critical".repeat(1000);
         for value in [
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_ordered_by_importance() {
+    fn priorities_are_ordered_by_importance() {
         assert!(Priority::ALL.is_sorted());
         assert_eq!(Priority::default(), Priority::Normal);
     }

@@ -134,7 +134,7 @@ fn find_violation(broken: Broken, invariant: &str) {
 }
 
 #[test]
-fn volatile_tokens_are_granted_twice() {
+fn token_that_is_not_persisted_is_granted_twice() {
     find_violation(Broken::VolatileToken, "I2");
 }
 

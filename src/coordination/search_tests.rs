@@ -36,7 +36,7 @@ use search::{Search, Stats};
 use transitions::Invariant;
 
 /// One attempt for each proposer, and no limit for other events.
-const ONE_EACH: Bounds = Bounds {
+const ONE_ATTEMPT_EACH: Bounds = Bounds {
     ttl: 2,
     margin: 0,
     is_one_node: false,
@@ -60,7 +60,7 @@ const RENEWAL: Bounds = Bounds {
     crashes: 1,
     resigns: 0,
     steps: 2,
-    ..ONE_EACH
+    ..ONE_ATTEMPT_EACH
 };
 
 /// One proposer can crash and come back while its old messages are still in the network.
@@ -69,7 +69,7 @@ const TWO_INCARNATIONS: Bounds = Bounds {
     crashes: 1,
     resigns: 0,
     steps: 2,
-    ..ONE_EACH
+    ..ONE_ATTEMPT_EACH
 };
 
 /// Two incarnations of one node that run at the same time.
@@ -78,7 +78,7 @@ const ONE_NODE: Bounds = Bounds {
     crashes: 1,
     resigns: 0,
     steps: 2,
-    ..ONE_EACH
+    ..ONE_ATTEMPT_EACH
 };
 
 /// One proposer resigns, and both can try again at once.
@@ -88,7 +88,7 @@ const RELEASE: Bounds = Bounds {
     crashes: 0,
     resigns: 1,
     steps: 0,
-    ..ONE_EACH
+    ..ONE_ATTEMPT_EACH
 };
 
 /// Proposers receive rejections.
@@ -97,7 +97,7 @@ const REJECTIONS: Bounds = Bounds {
     crashes: 1,
     resigns: 0,
     rejections: true,
-    ..ONE_EACH
+    ..ONE_ATTEMPT_EACH
 };
 
 /// Both proposers can skip the prepare phase.
@@ -105,7 +105,7 @@ const SKIP_PREPARE: Bounds = Bounds {
     skips_prepare: true,
     crashes: 2,
     resigns: 1,
-    ..ONE_EACH
+    ..ONE_ATTEMPT_EACH
 };
 
 /// Both proposers can skip the prepare phase in each of two attempts.
@@ -115,13 +115,13 @@ const SKIP_PREPARE_TWICE: Bounds = Bounds {
 };
 
 /// A holder stops before its lease ends, and abandons a renewal that is too late.
-const MARGIN: Bounds = Bounds {
+const ABANDONED_RENEWAL: Bounds = Bounds {
     margin: 1,
     ballots: [2, 1],
     crashes: 0,
     resigns: 0,
     steps: 1,
-    ..ONE_EACH
+    ..ONE_ATTEMPT_EACH
 };
 
 /// A renewal can be rejected.
@@ -137,7 +137,7 @@ const LARGER_BOUNDS: [Bounds; 4] = [
         ballots: [2, 1],
         crashes: 1,
         resigns: 1,
-        ..ONE_EACH
+        ..ONE_ATTEMPT_EACH
     },
     Bounds {
         crashes: 1,
@@ -177,8 +177,8 @@ fn shortest_violation(bounds: Bounds) -> usize {
 }
 
 #[test]
-fn one_attempt_each_is_safe_in_all_schedules() {
-    let stats = search_all(ONE_EACH);
+fn one_attempt_per_proposer_is_safe_in_all_schedules() {
+    let stats = search_all(ONE_ATTEMPT_EACH);
     assert!(stats.elections > 0 && stats.crashes > 0 && stats.releases > 0);
     assert_eq!(stats.token, 2, "two terms, one after the other");
 }
@@ -221,7 +221,7 @@ fn skipping_the_prepare_phase_is_safe_in_all_schedules() {
 /// An abandoned renewal must not release the grants that protect the current lease.
 #[test]
 fn abandoned_renewal_is_safe_in_all_schedules() {
-    for bounds in [MARGIN, REJECTED_RENEWAL] {
+    for bounds in [ABANDONED_RENEWAL, REJECTED_RENEWAL] {
         let stats = search_all(bounds);
         assert!(stats.renewals > 0);
     }
@@ -236,7 +236,7 @@ fn search_shortcuts_hide_no_state() {
         crashes: 1,
         resigns: 0,
         steps: 2,
-        ..ONE_EACH
+        ..ONE_ATTEMPT_EACH
     };
     let without_symmetry = |bounds| Bounds {
         symmetric: false,

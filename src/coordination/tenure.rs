@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn i1_events_come_on_time_and_once() {
+    fn i1_lease_events_come_on_time_and_once() {
         let mut tenure = tenure();
         let mut seen = Vec::new();
         while let Some(wakes) = tenure.wakes() {
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn renewal_comes_before_the_margin_of_any_length() {
+    fn renewal_comes_before_a_safety_margin_of_any_length() {
         for margin in (0..1000).step_by(50).chain([333, 667, 999]) {
             let config = TimingConfig::default().ttl(1000 * MS).margin(margin * MS);
             let timing = Timing::new(config).unwrap();
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn i2_renewal_in_the_margin_is_ignored() {
+    fn i2_renewal_in_the_safety_margin_is_ignored() {
         let mut late = tenure();
         assert!(
             !late.renew(grant(1900), at(900), NO_JITTER),

@@ -135,7 +135,7 @@ fn only_integers_from_1_are_tokens() {
 }
 
 #[test]
-fn incarnation_has_exactly_one_text() {
+fn incarnation_is_parsed_only_from_its_canonical_text() {
     for number in [0, 1, u128::from(u64::MAX), u128::MAX] {
         let text = format!("\"{number:032x}\"");
         assert_wire_format(&Incarnation(number), &text);

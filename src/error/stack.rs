@@ -91,7 +91,7 @@ pub trait StackError: From<Rejection> {
 }
 
 /// The maximum number of sources to search for a rejection. An error may name itself as its source.
-const DEPTH: usize = 16;
+const SOURCE_DEPTH_MAX: usize = 16;
 
 /// Finds a boxed rejection, and the rejection of a `stack::CallError` that `?` has boxed, also
 /// through anyhow.
@@ -103,8 +103,9 @@ impl StackError for BoxError {
     fn rejection(&self) -> Option<&Rejection> {
         self.downcast_ref().or_else(|| {
             let sources = successors(self.source(), |&error| error.source());
-            let rejection: &Rejection =
-                sources.take(DEPTH).find_map(<dyn StdError>::downcast_ref)?;
+            let rejection: &Rejection = sources
+                .take(SOURCE_DEPTH_MAX)
+                .find_map(<dyn StdError>::downcast_ref)?;
             rejection.forwarded()
         })
     }

@@ -57,7 +57,7 @@ pub trait Protocol {
     /// The safe requests of a stack without a retry layer.
     type Safe: Default;
 
-    fn answer<A>(answer: A) -> Self::Answer<A>;
+    fn wrap_fallback<A>(answer: A) -> Self::Answer<A>;
 }
 
 impl Protocol for Ambient {
@@ -66,7 +66,7 @@ impl Protocol for Ambient {
     /// side effects.
     type Safe = bool;
 
-    fn answer<A>(answer: A) -> A {
+    fn wrap_fallback<A>(answer: A) -> A {
         answer
     }
 }
@@ -75,7 +75,7 @@ impl Protocol for RequestContext {
     type Answer<A> = Http<A>;
     type Safe = SafeMethods;
 
-    fn answer<A>(answer: A) -> Http<A> {
+    fn wrap_fallback<A>(answer: A) -> Http<A> {
         Http(answer)
     }
 }
@@ -88,7 +88,7 @@ impl<A, K: Clone, R: Clone, X: Protocol, C> WithStackRules<RetryLayer<K, R, X>, 
     fn with_stack_rules(self, retry: &RetryLayer<K, R, X>, _: &C) -> Self::Layer {
         FallbackLayer {
             shared: self.shared,
-            answer: X::answer(self.answer),
+            answer: X::wrap_fallback(self.answer),
             classify: retry.classify.clone(),
             safe: retry.replay.clone(),
         }
@@ -103,7 +103,7 @@ impl<A, K: Clone, X: Protocol, H> WithStackRules<Identity, BreakerLayer<K, X, H>
     fn with_stack_rules(self, _: &Identity, breaker: &BreakerLayer<K, X, H>) -> Self::Layer {
         FallbackLayer {
             shared: self.shared,
-            answer: X::answer(self.answer),
+            answer: X::wrap_fallback(self.answer),
             classify: breaker.classifier().clone(),
             safe: X::Safe::default(),
         }

@@ -70,7 +70,7 @@ fn only_configured_codes_are_transient() {
 }
 
 #[test]
-fn codes_listed_in_answers_are_successes() {
+fn codes_listed_in_the_answers_setting_are_successes() {
     let by = ByCode::default().answers([Code::ResourceExhausted, Code::Cancelled]);
     assert_eq!(by.outcome(Code::ResourceExhausted), Outcome::Success);
     assert_eq!(by.outcome(Code::Cancelled), Outcome::Success);

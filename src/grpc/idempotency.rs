@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn response_without_code_is_unknown_at_trailers() {
+    fn outcome_is_unknown_if_headers_and_trailers_have_no_code() {
         let policy = ResultPolicy::at_most_once();
         let none = HeaderMap::new();
         assert_eq!(policy.of_headers(StatusCode::OK, &none), None);

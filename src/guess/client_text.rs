@@ -5,7 +5,8 @@
 
 use http::{HeaderName, HeaderValue};
 
-/// The fields that hold no changing credential. `cookie_store` is not one of them.
+/// The fields in the `Debug` text of reqwest's client that hold no changing credential.
+/// `cookie_store` is not one of them.
 const FIELDS: [&str; 7] = [
     "accepts",
     "default_headers",
@@ -59,7 +60,8 @@ impl ClientText {
             && depth == 0
     }
 
-    /// Returns true if the default headers are all there, as names and values in quotes.
+    /// Returns true if the `Debug` text shows each default header as a quoted name and a quoted
+    /// value.
     pub(crate) fn shows_all_headers(&self) -> bool {
         let fields = self.fields().unwrap_or_default();
         let headers = fields.split_once("default_headers: {");
@@ -90,7 +92,7 @@ mod tests {
         ClientText(text.to_owned()).shows_all_headers()
     }
 
-    const PLAIN: &str = concat!(
+    const PLAIN_CLIENT_TEXT: &str = concat!(
         "Client { accepts: Accepts, proxies: [Matcher { a: 1, b: 2 }], referer: true, ",
         r#"default_headers: {"accept": "*/*", "a": "}, b: {"} }"#
     );
@@ -111,15 +113,15 @@ mod tests {
     }
 
     #[test]
-    fn plain_client_is_recognised() {
-        assert!(has_only_known_fields(PLAIN) && shows_all_headers(PLAIN));
+    fn debug_text_of_a_plain_client_has_only_known_fields() {
+        assert!(has_only_known_fields(PLAIN_CLIENT_TEXT) && shows_all_headers(PLAIN_CLIENT_TEXT));
     }
 
     #[test]
     fn cookie_store_or_an_unknown_field_is_not_recognised() {
         for field in ["cookie_store: true", "jar: Jar", ".."] {
             for next in ["accepts", "referer"] {
-                let text = PLAIN.replace(next, &format!("{field}, {next}"));
+                let text = PLAIN_CLIENT_TEXT.replace(next, &format!("{field}, {next}"));
                 assert!(!has_only_known_fields(&text), "{text}");
             }
         }
@@ -128,13 +130,15 @@ mod tests {
     #[test]
     fn redacted_or_escaped_header_value_is_not_counted_as_shown() {
         for value in ["Sensitive", "<redacted>", "..", r#""a\""#] {
-            assert!(!shows_all_headers(&PLAIN.replace(r#""*/*""#, value)));
+            assert!(!shows_all_headers(
+                &PLAIN_CLIENT_TEXT.replace(r#""*/*""#, value)
+            ));
         }
         assert!(!shows_all_headers("Client { accepts: Accepts }"));
     }
 
     #[test]
-    fn text_of_another_form_is_not_recognised() {
+    fn debug_text_of_another_form_is_not_recognised() {
         for text in ["", "Client", "Client { .. }", "Client { accepts: [, a: 1 }"] {
             assert!(!has_only_known_fields(text) && !shows_all_headers(text));
         }

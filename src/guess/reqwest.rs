@@ -34,7 +34,8 @@ pub(crate) fn request_at(mut parts: http::request::Parts, url: &Url) -> reqwest:
     Ok(request)
 }
 
-/// Creates an error of reqwest. It has no constructor for errors, but it wraps the error of a body.
+/// Creates a `reqwest::Error` with this source. reqwest has no constructor for errors, but it wraps
+/// the error of a body.
 pub(crate) fn error_with_source(source: BoxError) -> reqwest::Error {
     let mut body = Body::wrap(FailingBody(Some(source)));
     match Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop())) {
@@ -58,54 +59,55 @@ impl http_body::Body for FailingBody {
     }
 }
 
-/// Shows whether reqwest still holds a [`Marked`] body. It drops the body when it follows a 301,
-/// 302 or 303, which may lead to the same URL.
+/// Shows whether reqwest still holds a [`DropTrackedBody`]. reqwest drops the body when it follows
+/// a 301, 302 or 303, which may lead to the same URL.
 #[derive(Debug)]
-pub(crate) struct BodyMark(Weak<()>);
+pub(crate) struct BodyDropTracker(Weak<()>);
 
-impl BodyMark {
+impl BodyDropTracker {
     pub(crate) fn is_held(&self) -> bool {
         self.0.strong_count() > 0
     }
 }
 
-/// Marks the body of a request, if that is in memory.
-pub(crate) fn mark_body(request: &mut Request) -> Option<BodyMark> {
+/// Starts to track the drop of a request's body, if that body is in memory.
+pub(crate) fn track_body_drop(request: &mut Request) -> Option<BodyDropTracker> {
     let body_slot = request.body_mut();
-    let (body, mark) = Marked::new(body_slot.take_if(|body| body.as_bytes().is_some())?);
+    let (body, tracker) =
+        DropTrackedBody::new(body_slot.take_if(|body| body.as_bytes().is_some())?);
     *body_slot = Some(Bytes::from_owner(body).into());
-    Some(mark)
+    Some(tracker)
 }
 
-/// A body that a [`BodyMark`] watches.
+/// A body wrapper whose [`BodyDropTracker`] reports whether the body has been dropped.
 #[pin_project]
-pub(crate) struct Marked<B> {
+pub(crate) struct DropTrackedBody<B> {
     #[pin]
     body: B,
-    _mark: Arc<()>,
+    _alive: Arc<()>,
 }
 
-impl<B> Marked<B> {
-    pub(crate) fn new(body: B) -> (Self, BodyMark) {
+impl<B> DropTrackedBody<B> {
+    pub(crate) fn new(body: B) -> (Self, BodyDropTracker) {
         let held = Arc::new(());
-        let mark = BodyMark(Arc::downgrade(&held));
-        (Self { body, _mark: held }, mark)
+        let tracker = BodyDropTracker(Arc::downgrade(&held));
+        (Self { body, _alive: held }, tracker)
     }
 }
 
-impl AsRef<[u8]> for Marked<Bytes> {
+impl AsRef<[u8]> for DropTrackedBody<Bytes> {
     fn as_ref(&self) -> &[u8] {
         &self.body
     }
 }
 
-impl AsRef<[u8]> for Marked<Body> {
+impl AsRef<[u8]> for DropTrackedBody<Body> {
     fn as_ref(&self) -> &[u8] {
         self.body.as_bytes().unwrap_or_default()
     }
 }
 
-impl<B: http_body::Body> http_body::Body for Marked<B> {
+impl<B: http_body::Body> http_body::Body for DropTrackedBody<B> {
     type Data = B::Data;
     type Error = B::Error;
 

@@ -85,14 +85,14 @@ mod tests {
 
     #[test]
     fn error_layer_elsewhere_is_ignored() {
-        // The layer is inside a handler's own client. A type of another crate stands for the
+        // The error layer is inside a handler's own client. A type of another crate stands for the
         // handler.
         type Handler<C> = std::cell::Cell<C>;
         assert!(!is_above_error_layer::<Handler<Wrapped>>());
         assert!(!is_above_error_layer::<Ours<Handler<Wrapped>>>());
-        // Below a layer that can unwrap the error again.
+        // The error layer is below a layer that can unwrap the error again.
         assert!(!is_above_error_layer::<MapErr<Wrapped, fn(u8) -> u8>>());
-        // In a type that does not show the layer, or without the layer.
+        // The type's name does not show the error layer as an inner service, or there is none.
         assert!(!is_above_error_layer::<BoxCloneSyncService<u8, u8, Wrapped>>());
         assert!(!is_above_error_layer::<Ours<u8>>());
         assert!(!is_above_error_layer::<(Wrapped, u8)>());
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn response_and_identity_are_recognised() {
+    fn only_exact_http_response_and_identity_layer_types_match() {
         assert!(is_http_response::<http::Response<()>>() && !is_http_response::<u16>());
         assert!(is_identity::<Identity>() && !is_identity::<(Identity,)>());
     }

@@ -11,7 +11,7 @@ use pin_project::pin_project;
 use tower::{BoxError, Service};
 
 use crate::guess::redirect::RedirectWatch;
-use crate::guess::reqwest::{BodyMark, mark_body};
+use crate::guess::reqwest::{BodyDropTracker, track_body_drop};
 
 use super::ReplayBody;
 
@@ -85,7 +85,7 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
         let fetch = CacheFetch::of(request.extensions());
         let mut request = ::reqwest::Request::try_from(request);
         let not_safe = request.as_mut().ok().filter(|it| !it.method().is_safe());
-        let write = not_safe.map(|request| (request.url().clone(), mark_body(request)));
+        let write = not_safe.map(|request| (request.url().clone(), track_body_drop(request)));
         let fetch = request.as_ref().ok().zip(fetch);
         ReqwestFuture {
             redirects: write.is_some().then(RedirectWatch::default),
@@ -101,15 +101,15 @@ impl<B: Into<Body>> Service<Request<B>> for ReqwestService {
     }
 }
 
-/// The response of a [`ReqwestService`].
+/// The response future of a [`ReqwestService`].
 #[pin_project]
 #[derive(Debug)]
 pub struct ReqwestFuture {
     #[pin]
     state: State,
-    /// The request's URL and a marker on its body, which are used to detect a redirect. Set only if
-    /// the method is not safe.
-    write: Option<(::reqwest::Url, Option<BodyMark>)>,
+    /// The request's URL and a drop tracker for its body, which are used to detect a redirect. Set
+    /// only if the method is not safe.
+    write: Option<(::reqwest::Url, Option<BodyDropTracker>)>,
     /// Detects redirects while the call is polled. Set only if the method is not safe.
     redirects: Option<RedirectWatch>,
     /// The client and a copy of the request, for a second send. Set only if a cache sent the
@@ -135,7 +135,7 @@ impl Future for ReqwestFuture {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let mut this = self.project();
         // Read before the poll, because the last poll drops the body in any case.
-        let is_dropped = matches!(&*this.write, Some((_, Some(mark))) if !mark.is_held());
+        let is_dropped = matches!(&*this.write, Some((_, Some(tracker))) if !tracker.is_held());
         let mut response = loop {
             let mut response = match this.state.as_mut().project() {
                 StateProjection::Called(call) => ready!(match this.redirects {

@@ -65,14 +65,14 @@ impl Namespace {
     ///
     /// The length of the name is hashed before it, so padded names stay distinct.
     pub(super) fn new(name: &str) -> Self {
-        const BLOCK: usize = 64;
+        const HASH_BLOCK_BYTES: usize = 64;
         const LENGTH_PREFIXES: usize = 2 * size_of::<u64>();
         let purpose = "store";
         let Hasher(mut hash) = Hasher::new(purpose).part(name.as_bytes());
         let hashed_bytes = LENGTH_PREFIXES
             .wrapping_add(purpose.len())
             .wrapping_add(name.len());
-        for _ in 0..hashed_bytes.wrapping_neg() % BLOCK {
+        for _ in 0..hashed_bytes.wrapping_neg() % HASH_BLOCK_BYTES {
             hash.update([0]);
         }
         Self(hash)
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn key_alone_equals_hash_of_no_parts() {
+    fn key_only_fingerprint_equals_the_hash_of_no_parts() {
         let no_parts = Fingerprint::hashed(Hasher::new("message"));
         assert_eq!(Fingerprint::KEY_ALONE.0, no_parts.0);
     }

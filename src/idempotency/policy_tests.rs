@@ -73,7 +73,7 @@ fn states() -> Vec<(&'static str, Entry, Instant)> {
 }
 
 #[test]
-fn replay_equals_claim_for_finished_keys_only() {
+fn replay_lookup_matches_a_claim_only_for_finished_keys() {
     let other = Claim {
         fingerprint: Fingerprint::from_bytes([2; 32]),
         ..claim_by(9)
@@ -218,7 +218,7 @@ fn i5_finished_key_stays_until_its_retention_ends() {
 }
 
 #[test]
-fn demoting_a_tombstone_changes_nothing() {
+fn evicting_the_result_of_a_tombstone_changes_nothing() {
     let now = time::now();
     let mut entry = Entry::default();
     let large = Stored::Tombstone(Tombstone::TooLarge);
@@ -229,7 +229,7 @@ fn demoting_a_tombstone_changes_nothing() {
 }
 
 #[test]
-fn i6_attempt_rises_with_each_owner() {
+fn i6_attempt_number_rises_with_each_owner() {
     let mut now = time::now();
     let mut entry = Entry::default();
     for owner in 1..50 {

@@ -15,7 +15,7 @@ use super::{Capture, Disposition, OnError, Stored, Tombstone, Unreadable};
 
 /// The first byte of a record. `MessagePack` never uses it, and no record of an HTTP response
 /// starts with it.
-const FORMAT: u8 = 0xc1;
+const FORMAT_MARKER: u8 = 0xc1;
 
 /// The maximum nesting depth, the same as in `serde_json`. With the default of `rmp-serde`, 1,024,
 /// a debug build overflows its stack.
@@ -125,7 +125,7 @@ impl RecordValue {
     /// effects: see [`Execution::claim`](super::Execution::claim).
     pub fn record<T: Serialize>(&self, response: &T) -> Stored {
         let mut record = BoundedBuffer {
-            bytes: vec![FORMAT],
+            bytes: vec![FORMAT_MARKER],
             max: self.record_max,
             is_exceeded: false,
         };
@@ -169,7 +169,7 @@ impl RecordValue {
 }
 
 fn decode<T: DeserializeOwned>(record: &[u8]) -> Option<T> {
-    let mut value = Cursor::new(record.strip_prefix(&[FORMAT])?);
+    let mut value = Cursor::new(record.strip_prefix(&[FORMAT_MARKER])?);
     let mut deserializer = Deserializer::new(&mut value).with_human_readable();
     deserializer.set_max_depth(DEPTH_MAX);
     let response = T::deserialize(&mut deserializer).ok()?;

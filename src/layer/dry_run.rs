@@ -179,7 +179,7 @@ mod tests {
     };
 
     #[test]
-    fn call_counts_for_twelve_slots() {
+    fn call_leaves_the_window_after_twelve_time_slots() {
         let mut window = Window::default();
         window.add(0, REJECTED);
         window.add(3, REJECTED);

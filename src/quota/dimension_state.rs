@@ -6,7 +6,7 @@ use crate::time::Instant;
 use crate::value::Rate;
 
 use super::balance::LimitBalance;
-use super::ledger::{Ledger, MAX_TRANSIT, Units};
+use super::ledger::{Ledger, MAX_TRANSIT_TIME, Units};
 use super::rounding::Rounding;
 use super::routes::Route;
 use super::{Allowance, Dimension, QuotaConfig, Tokens};
@@ -225,7 +225,8 @@ impl DimensionState {
         // Responses can arrive out of order, so either report may be the newer one. The newer one
         // includes this call. So the lower balance applies.
         if let Some(mut old) = self.reported.filter(|old| old.newest_call >= charge.number) {
-            let was_subtracted = old.sent.saturating_duration_since(charge.charged) <= MAX_TRANSIT;
+            let was_subtracted =
+                old.sent.saturating_duration_since(charge.charged) <= MAX_TRANSIT_TIME;
             old.balance.add(if was_subtracted { cost } else { unused });
             if old.balance.units <= new.balance.units {
                 new = old;

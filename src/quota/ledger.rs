@@ -11,7 +11,7 @@ use super::{Dimension, Tokens};
 
 /// The time within which a request reaches the service. Calls that are sent so close together can
 /// overtake each other.
-pub(super) const MAX_TRANSIT: Duration = Duration::from_secs(1);
+pub(super) const MAX_TRANSIT_TIME: Duration = Duration::from_secs(1);
 
 /// A number of units for each dimension.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,7 +26,7 @@ pub(super) struct Units {
 pub(super) struct Ledger {
     charged: Units,
     refunded: Units,
-    /// The total charged at least [`MAX_TRANSIT`] ago. Those calls have reached the service.
+    /// The total charged at least [`MAX_TRANSIT_TIME`] ago. Those calls have reached the service.
     arrived: Units,
     /// The total that becomes `arrived` next, and the time at which it was taken.
     next: (Units, Instant),
@@ -46,8 +46,8 @@ impl Ledger {
     pub(super) fn advance(&mut self, now: Instant) {
         let (next, since) = self.next;
         let age = now.saturating_duration_since(since);
-        if age >= MAX_TRANSIT {
-            let is_idle = age >= MAX_TRANSIT.saturating_mul(2);
+        if age >= MAX_TRANSIT_TIME {
+            let is_idle = age >= MAX_TRANSIT_TIME.saturating_mul(2);
             self.arrived = if is_idle { self.charged } else { next };
             self.next = (self.charged, now);
         }

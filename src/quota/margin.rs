@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wait_leaves_time_for_the_call_but_keeps_a_tenth_i6() {
+    fn wait_leaves_time_for_the_call_but_may_use_10_percent_i6() {
         let seconds = Duration::from_secs;
         let mut margin = Margin::new(crate::time::now());
         assert_eq!(margin.allowed_wait(seconds(20)), seconds(20));
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn old_durations_expire_unless_a_backlog_has_no_others() {
+    fn old_call_durations_expire_except_the_last_in_a_backlog() {
         let seconds = Duration::from_secs;
         for (has_backlog, allowed_wait) in [(false, 20), (true, 15)] {
             let start = crate::time::now();

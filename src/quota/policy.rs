@@ -18,7 +18,7 @@ use super::ledger::Ledger;
 use super::margin::Margin;
 use super::named::{NamedLimits, NamedWait};
 use super::pause::Pause;
-use super::queues::{COMMON, Queues};
+use super::queues::{COMMON_QUEUE, Queues};
 use super::rounding::ROUNDED_WAIT;
 use super::routes::Route;
 use super::{Allowance, Dimension, QuotaConfig, QuotaReport, QuotaSnapshot, Tokens};
@@ -390,7 +390,7 @@ fn queue_of(named_wait: NamedWait) -> usize {
     named_wait
         .limit
         .filter(|_| named_wait.is_certain)
-        .unwrap_or(COMMON)
+        .unwrap_or(COMMON_QUEUE)
 }
 
 /// Returns true if a used-up limit is the reason for the wait of a 429, which may be rounded up.

@@ -7,7 +7,7 @@ use super::named::MAX_NAMES;
 
 /// The index of the queue for calls whose named limit is unknown or uncertain. The other indices
 /// are those of the named limits.
-pub(super) const COMMON: usize = MAX_NAMES;
+pub(super) const COMMON_QUEUE: usize = MAX_NAMES;
 pub(super) const QUEUES: usize = MAX_NAMES + 1;
 
 /// The lengths of all queues.

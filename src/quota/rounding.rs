@@ -14,9 +14,9 @@ pub(super) const ROUNDED_WAIT: Duration = Duration::from_secs(1);
 /// After this number of halvings, the wait is below the resolution of the timer.
 const MAX_HALVINGS: u32 = 10;
 /// A 429 after at most this number of halvings suggests a fixed window of one second.
-const WINDOW_HALVINGS: u32 = 3;
+const FIXED_WINDOW_MAX_HALVINGS: u32 = 3;
 /// The maximum number of resets between two tests of a fixed window. Each test costs a 429.
-const MAX_BACKOFF: u32 = 64;
+const MAX_RESETS_BETWEEN_TESTS: u32 = 64;
 
 /// The estimate of a rounded reset.
 #[derive(Debug, Default)]
@@ -75,10 +75,13 @@ impl Rounding {
         if self.halvings == 0 && remaining >= 3 {
             self.peak = remaining;
         }
-        if is_rejected && (1..=WINDOW_HALVINGS).contains(&self.halvings) {
+        if is_rejected && (1..=FIXED_WINDOW_MAX_HALVINGS).contains(&self.halvings) {
             self.halvings = 0;
             self.skips = self.backoff;
-            self.backoff = self.backoff.saturating_mul(2).clamp(1, MAX_BACKOFF);
+            self.backoff = self
+                .backoff
+                .saturating_mul(2)
+                .clamp(1, MAX_RESETS_BETWEEN_TESTS);
         } else if is_rejected || remaining < self.peak.div_ceil(8) {
             self.halvings = self.halvings.saturating_sub(1);
         } else if self.skips > 0 {

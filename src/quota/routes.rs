@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn prefix_is_certain_after_two_different_paths() {
+    fn two_paths_with_one_limit_confirm_it_for_their_prefix() {
         let mut routes = Routes::default();
         assert_eq!(routes.find(&get("/v3/search/code")), None);
         routes.learn(&get("/v3/search/issues"), 1);

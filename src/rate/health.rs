@@ -14,14 +14,14 @@ use super::Sharing;
 const PROBE_PAUSE: Duration = Duration::from_millis(100);
 /// The pause before a probe is this multiple of the failed request's duration. So a caller that
 /// sends sequential calls spends at most a fifth of its time on probes.
-const PAUSE_PER_WAIT: u32 = 4;
+const PROBE_PAUSE_FACTOR: u32 = 4;
 /// The grace period. Until the store has failed for this long, a call that the local share would
 /// reject goes to the store. That outlasts a fork of the store's process, a slow command, or one or
 /// two TCP retransmissions after 200 ms.
 pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// The maximum number of store requests that continue in the background. With a latency of 200 ms,
 /// that is enough for 20,000 calls a second.
-const LATE_REQUESTS: usize = 4096;
+const BACKGROUND_REQUESTS_MAX: usize = 4096;
 
 /// The store of a layer, and its health.
 #[derive(Debug)]
@@ -82,9 +82,9 @@ impl Remote {
     /// the permits are reserved for calls that were admitted.
     pub(super) fn permit_late_request(&self, has_passed: bool) -> Option<Arc<()>> {
         let most = if has_passed {
-            LATE_REQUESTS
+            BACKGROUND_REQUESTS_MAX
         } else {
-            LATE_REQUESTS / 2
+            BACKGROUND_REQUESTS_MAX / 2
         };
         let permit = Arc::clone(&self.late_requests);
         (Arc::strong_count(&permit) <= most).then_some(permit)
@@ -117,7 +117,7 @@ impl Remote {
         let waited = now.saturating_duration_since(sent_at);
         let pause = waited
             .min(self.sharing.timeout)
-            .saturating_mul(PAUSE_PER_WAIT);
+            .saturating_mul(PROBE_PAUSE_FACTOR);
         *self.next_probe.lock() = time::after(now, pause.max(PROBE_PAUSE));
         if !self.outages.is_failing() {
             *self.grace.lock() = time::after(sent_at, GRACE_PERIOD);

@@ -56,7 +56,7 @@ fn exceeded_limit_takes_nothing_from_the_others_i2() {
 }
 
 #[test]
-fn cost_above_a_burst_never_passes() {
+fn cost_above_the_burst_size_is_never_admitted() {
     let limits = limits([Rate::per_second(10), Rate::per_hour(1_000).burst(5)]);
     let mut key = Arrivals::default();
     for cost in [6, u32::MAX] {

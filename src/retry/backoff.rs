@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn overload_uses_its_own_base() {
+    fn overload_uses_its_own_base_delay() {
         let config = RetryConfig::default().jitter(Jitter::None);
         let wait = with_jitter(&config, 1, true, Duration::ZERO, &Rng::thread());
         assert_eq!(wait, 2 * SECOND);

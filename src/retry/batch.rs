@@ -39,7 +39,7 @@ const DELAY_PER_WAITER: Duration = Duration::from_secs(10);
 
 /// A waiting call checks at random intervals whether it can continue. The longest interval grows by
 /// this step with each check. The step is the default open duration of a circuit breaker.
-const CHECK_STEP: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL_STEP: Duration = Duration::from_millis(250);
 
 /// The interval stops growing after this many steps, at 20 s. After a long wait, the calls
 /// therefore resume gradually, over 20 s.
@@ -249,7 +249,7 @@ impl BatchCall {
 
     fn next_check<S>(&mut self, layer: &Shared<S>, state: &RetryState, from: Instant) -> Instant {
         self.checks = self.checks.saturating_add(1).min(CHECKS_MAX);
-        let longest = CHECK_STEP.saturating_mul(self.checks.into());
+        let longest = CHECK_INTERVAL_STEP.saturating_mul(self.checks.into());
         random_wait_end(longest, layer, state, from)
     }
 }

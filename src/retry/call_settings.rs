@@ -26,9 +26,9 @@ impl CallSettings {
         }
     }
 
-    /// Restores the settings from their [`summary`](Self::summary).
+    /// Restores the settings from the number that [`pack`](Self::pack) returned.
     #[inline]
-    pub(super) fn of_summary(attempts: NonZeroU64) -> Self {
+    pub(super) fn unpack(attempts: NonZeroU64) -> Self {
         Self {
             attempts: u32::try_from(attempts.get()).unwrap_or(u32::MAX),
             nested: Nested::PassThrough,
@@ -40,8 +40,8 @@ impl CallSettings {
 
     /// Returns the settings as one number, which a call can read with one atomic load. That number
     /// is `attempts`. Returns `None` unless the other fields have their defaults.
-    pub(super) fn summary(&self) -> Option<NonZeroU64> {
-        NonZeroU64::new(self.attempts.into()).filter(|it| Self::of_summary(*it) == *self)
+    pub(super) fn pack(&self) -> Option<NonZeroU64> {
+        NonZeroU64::new(self.attempts.into()).filter(|it| Self::unpack(*it) == *self)
     }
 }
 
@@ -50,15 +50,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn default_settings_have_a_summary() {
+    fn default_settings_can_be_packed_and_unpacked() {
         let settings = CallSettings::of(&RetryConfig::default());
-        let summary = settings.summary();
-        assert_eq!(summary.map(CallSettings::of_summary), Some(settings));
+        let packed = settings.pack();
+        assert_eq!(packed.map(CallSettings::unpack), Some(settings));
     }
 
     #[test]
-    fn disabled_layer_has_no_summary() {
+    fn settings_of_a_disabled_layer_cannot_be_packed() {
         let disabled = CallSettings::of(&RetryConfig::default().enabled(false));
-        assert_eq!(disabled.summary(), None);
+        assert_eq!(disabled.pack(), None);
     }
 }

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn every_stop_has_its_own_counter_and_label() {
+    fn every_stop_reason_has_its_own_counter_and_label() {
         let counters = RetryCounters::new(Labels::new("retry", "test".into()));
         for (times, stop) in Stop::ALL.into_iter().enumerate() {
             (0..times).for_each(|_| counters.record_stop(stop));

@@ -10,7 +10,7 @@ use crate::classify::{ByError, Declined, Failure};
 use crate::context::Ambient;
 use crate::error::ConfigError;
 use crate::layer::{LayerControl, LayerStats, StackDeadline, Validate, handle};
-use crate::sync::{Lock, ServiceArc, Settings, Summary, Toggle};
+use crate::sync::{Lock, PackedSettings, ServiceArc, Settings, Toggle};
 use crate::telemetry::{Calls, Labels, Metered};
 use crate::time::Instant;
 use crate::value::{Name, Rng};
@@ -71,8 +71,8 @@ impl<S> Shared<S> {
 
     #[inline]
     pub(super) fn call_settings(&self) -> CallSettings {
-        match self.handle.shared.summary.get() {
-            Some(summary) => CallSettings::of_summary(summary),
+        match self.handle.shared.packed_settings.get() {
+            Some(packed) => CallSettings::unpack(packed),
             None => CallSettings::of(&self.settings().get()),
         }
     }
@@ -127,7 +127,7 @@ impl RetryLayer {
             budget: Arc::downgrade(&budget),
             has_own_budget: Toggle::new(false),
             stack_deadline: StackDeadline::default(),
-            summary: Summary::new(CallSettings::of(&config).summary()),
+            packed_settings: PackedSettings::new(CallSettings::of(&config).pack()),
             settings: Settings::new(config),
             counters: RetryCounters::new(Labels::new("retry", name.into())),
             batch_state: BatchState::new(),
@@ -282,7 +282,7 @@ handle! {
 #[derive(Debug)]
 struct LayerState {
     settings: Settings<RetryConfig>,
-    summary: Summary,
+    packed_settings: PackedSettings,
     counters: RetryCounters,
     batch_state: BatchState,
     has_quota: Toggle,
@@ -342,10 +342,10 @@ impl LayerControl for RetryHandle {
             debug_assert_eq!(result, Ok(()), "the settings were checked");
         }
         let shared = &self.shared;
-        let summary = CallSettings::of(&config).summary();
+        let packed = CallSettings::of(&config).pack();
         shared
-            .summary
-            .change(summary, || shared.settings.set(config));
+            .packed_settings
+            .change(packed, || shared.settings.set(config));
     }
 
     fn is_evictable(&self, _: Duration, _: Instant) -> bool {

@@ -22,7 +22,7 @@ use super::page;
 #[derive(Debug)]
 pub(super) struct PageCache {
     collector: Lock<Collector>,
-    /// The number of stacks at the collector's last run. `None` before the first run.
+    /// The number of stacks when their counters were last read. `None` before the first read.
     stacks: Lock<Option<usize>>,
     page: Lock<Option<Arc<Rendered>>>,
     json: Lock<Option<Arc<Rendered>>>,
@@ -46,8 +46,9 @@ pub(super) struct Rendered {
 const PAGE_STACKS_MAX: usize = 50;
 const JSON_STACKS_MAX: usize = 1_000;
 
-/// With more stacks, the work moves to a blocking thread, and requests share its result.
-const FEW_STACKS: usize = 100;
+/// With more stacks than this, a blocking thread reads the counters and renders the page, and
+/// requests share a rendering.
+const UNCACHED_STACKS_MAX: usize = 100;
 const STACKS_PER_SECOND: usize = 2_000;
 
 impl PageCache {
@@ -75,7 +76,7 @@ impl PageCache {
     /// Returns the time for which all requests get the same rendering.
     fn rendering_ttl(&self) -> Duration {
         match self.stacks.lock().unwrap_or(0) {
-            0..=FEW_STACKS => Duration::ZERO,
+            0..=UNCACHED_STACKS_MAX => Duration::ZERO,
             many => Duration::from_secs(many.div_ceil(STACKS_PER_SECOND) as u64).min(SLOT),
         }
     }
@@ -118,7 +119,7 @@ pub(super) async fn rendered(
 fn render(shared: &Shared, format: Format, age_max: Duration, now: Instant) -> Arc<Rendered> {
     let (page_cache, degraded_at) = (&shared.page_cache, *shared.degraded_at.lock());
     let mut collector = page_cache.collector.lock();
-    // Another request may have rendered it in the meantime.
+    // Another request may have rendered this format while this one waited for the lock.
     if let Some(fresh) = page_cache.fresh_rendering(format, age_max, now) {
         return fresh;
     }
@@ -138,7 +139,8 @@ fn render(shared: &Shared, format: Format, age_max: Duration, now: Instant) -> A
     new
 }
 
-/// Runs the collector at the end of each time slot, even while no client has the page open.
+/// Reads the counters of all stacks at the end of each 5 s time slot, even while no client has the
+/// page open.
 pub(super) async fn collect_periodically(shared: Weak<Shared>) {
     while let Some(shared) = shared.upgrade() {
         let now = time::now();

@@ -12,19 +12,19 @@ use crate::telemetry::{Paths, without_secrets, without_url_secrets};
 #[serde(transparent)]
 pub(super) struct Text(String);
 
-const NAME_LETTERS_MAX: usize = 200;
-const MESSAGE_LETTERS_MAX: usize = 500;
+const NAME_CHARS_MAX: usize = 200;
+const MESSAGE_CHARS_MAX: usize = 500;
 const CAUSES_MAX: usize = 16;
 
 impl Text {
     /// Sanitizes a name. Secrets are removed first: a shortened URL may end before its `@`.
     pub(super) fn new(raw: &str) -> Self {
-        Self::shortened(&without_url_secrets(raw, Paths::Keep), NAME_LETTERS_MAX)
+        Self::shortened(&without_url_secrets(raw, Paths::Keep), NAME_CHARS_MAX)
     }
 
     /// Sanitizes a message of this crate, which can quote a settings file.
     pub(super) fn of_message(raw: &str) -> Self {
-        Self::shortened(&without_url_secrets(raw, Paths::Keep), MESSAGE_LETTERS_MAX)
+        Self::shortened(&without_url_secrets(raw, Paths::Keep), MESSAGE_CHARS_MAX)
     }
 
     /// Sanitizes an error and its causes.
@@ -34,20 +34,20 @@ impl Text {
         let mut texts: Vec<_> = causes.take(CAUSES_MAX).map(public).collect();
         // A `CallError` has the text of its source.
         texts.dedup();
-        Self::shortened(&texts.join(": "), MESSAGE_LETTERS_MAX)
+        Self::shortened(&texts.join(": "), MESSAGE_CHARS_MAX)
     }
 
-    fn shortened(public: &str, letters_max: usize) -> Self {
-        let mut letters = public.chars();
+    fn shortened(public: &str, chars_max: usize) -> Self {
+        let mut chars = public.chars();
         let mut text = String::new();
-        for letter in letters.by_ref().take(letters_max) {
-            if letter.is_control() || is_bidi_control(letter) {
-                text.extend(letter.escape_default());
+        for character in chars.by_ref().take(chars_max) {
+            if character.is_control() || is_bidi_control(character) {
+                text.extend(character.escape_default());
             } else {
-                text.push(letter);
+                text.push(character);
             }
         }
-        if letters.next().is_some() {
+        if chars.next().is_some() {
             text.push('…');
         } else if text.is_empty() {
             text.push_str("(empty)");
@@ -73,8 +73,8 @@ fn public_text(error: &str) -> String {
 }
 
 /// Returns true for the characters that change the direction of the text after them.
-const fn is_bidi_control(letter: char) -> bool {
-    matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+const fn is_bidi_control(character: char) -> bool {
+    matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Wraps the text in `<bdi>`, so that its writing direction does not affect the text around it.
@@ -89,14 +89,14 @@ pub(super) struct Escaped<'a>(pub(super) &'a str);
 
 impl fmt::Display for Escaped<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for letter in self.0.chars() {
-            match letter {
+        for character in self.0.chars() {
+            match character {
                 '&' => f.write_str("&amp;")?,
                 '<' => f.write_str("&lt;")?,
                 '>' => f.write_str("&gt;")?,
                 '"' => f.write_str("&quot;")?,
                 '\'' => f.write_str("&#39;")?,
-                _ => f.write_char(letter)?,
+                _ => f.write_char(character)?,
             }
         }
         Ok(())

@@ -53,13 +53,14 @@ const EVICTION_CHECKS: usize = 4;
 /// The length of the longest host name with a port.
 const LONGEST_KEY: usize = 259;
 
-/// Bounds the length of a key that a caller chooses. A longer one becomes its start and a hash.
+/// Bounds the length of a key that a caller chooses. A key above [`LONGEST_KEY`] bytes is cut, and
+/// a hash of the whole key is appended.
 pub(crate) fn short_key(key: &str) -> Cow<'_, str> {
     static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     if key.len() <= LONGEST_KEY {
         return key.into();
     }
-    // The result is longer than any key that stays as it is, so it equals none of them.
+    // The result is longer than `LONGEST_KEY`, so it cannot equal a key that was not cut.
     let start = (0..=LONGEST_KEY).rev().find_map(|end| key.get(..end));
     let hash = HASHER.hash_one(key);
     format!("{}~{hash:016x}", start.unwrap_or_default()).into()
@@ -86,7 +87,8 @@ impl<V: Evictable> Keyed<V> {
     /// [`shared`](Self::shared).
     pub(crate) fn get(&self, key: &str, make: impl FnOnce() -> Option<V>) -> Option<Arc<V>> {
         let now = time::now();
-        // Declared before the locks, and so dropped after them.
+        // Collects evicted values. Declared before the lock guards, so that the values are dropped
+        // outside the lock.
         let mut idle = Vec::new();
         {
             let mut entries = self.entries.lock();
@@ -100,7 +102,7 @@ impl<V: Evictable> Keyed<V> {
         // Created without the lock, so that other keys need not wait.
         let value = Arc::new(make()?);
         let mut entries = self.entries.lock();
-        // Another thread may have been faster.
+        // Another thread may have inserted this key in the meantime.
         if let Some(known) = entries.find(key, now) {
             return Some(known);
         }
@@ -240,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn long_keys_are_short_and_still_differ() {
+    fn long_keys_are_shortened_and_still_differ() {
         let longest = "a".repeat(LONGEST_KEY);
         assert_eq!(short_key(&longest), longest);
         for letter in ["a", "é", "€", "😀"] {

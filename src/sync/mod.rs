@@ -14,17 +14,17 @@ mod primitives {
 }
 
 mod keyed;
+mod packed_settings;
 mod service;
 mod sharded;
-mod summary;
 
 pub(crate) use keyed::{Evictable, Keyed, short_key};
+pub(crate) use packed_settings::PackedSettings;
 pub(crate) use primitives::{MutexGuard, atomic};
 pub(crate) use service::{ServiceArc, ServiceRef};
 pub(crate) use sharded::{
     Padded, Sharded, ShardedArc, ShardedRef, is_unsharded, thread_number, unsharded,
 };
-pub(crate) use summary::Summary;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -103,8 +103,8 @@ impl<T> Settings<T> {
         Self(ArcSwap::from_pointee(settings))
     }
 
-    /// Returns the current settings. Read all values of one decision from one result, because the
-    /// settings may be replaced before the next call of this method.
+    /// Returns the current settings. Call this once for each decision, because the settings may be
+    /// replaced before the next call of this method.
     pub(crate) fn get(&self) -> Guard<Arc<T>> {
         self.0.load()
     }
@@ -138,7 +138,7 @@ impl Toggle {
         Self(AtomicBool::new(is_on))
     }
 
-    // Ordering: Relaxed suffices for both, because no other data is read after them.
+    // Ordering: Relaxed suffices for `is_on` and `turn`, because the flag guards no other data.
     #[inline]
     pub(crate) fn is_on(&self) -> bool {
         self.0.load(Ordering::Relaxed)

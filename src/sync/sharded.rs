@@ -13,8 +13,8 @@ use std::sync::{Arc, Weak};
 /// [`SHARDS_MAX`]. Inside [`unsharded`], it is one.
 #[derive(Debug)]
 pub(crate) struct Sharded<T> {
-    /// Always [`SHARDS_MAX`] entries, so that a lookup needs no length. The `distinct` shards
-    /// repeat.
+    /// Always [`SHARDS_MAX`] entries, so that a lookup needs no length. The first `distinct`
+    /// entries are different shards, and the others repeat them.
     shards: [Arc<Padded<T>>; SHARDS_MAX],
     distinct: usize,
 }
@@ -108,7 +108,7 @@ pub(crate) struct ShardedArc<T>(Arc<ShardedCounts<T>>);
 
 struct ShardedCounts<T> {
     value: Arc<T>,
-    /// Filled like the shards of [`Sharded`].
+    /// One reference count for each shard, repeated to fill the array as in [`Sharded`].
     shards: [ShardedRef<T>; SHARDS_MAX],
 }
 
@@ -225,7 +225,7 @@ mod threads {
 
     #[cold]
     fn assign_index() -> usize {
-        // Ordering: Relaxed suffices; the numbers only have to differ.
+        // Ordering: Relaxed suffices; the threads' indexes only have to differ.
         let index = NEXT.fetch_add(1, Ordering::Relaxed);
         INDEX.set(index);
         index
@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn value_lives_until_last_handle_and_reference() {
+    fn value_is_dropped_with_its_last_handle_or_reference() {
         let value = Arc::new(7);
         let sharded = ShardedArc::new(Arc::clone(&value));
         let (clone, held) = (sharded.clone(), sharded.hold());
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn unsharded_state_has_one_shard_and_later_state_has_all() {
+    fn only_state_created_inside_unsharded_has_a_single_shard() {
         let count = || Sharded::new(|| ()).iter().count();
         let all = count();
         assert_eq!(unsharded(|| (unsharded(count), count())), (1, 1));

@@ -32,7 +32,7 @@ pub(crate) struct Recent {
 }
 
 /// Each doubling of the duration has 2³ buckets, so the middle of a bucket is within 7 %.
-const PRECISION: u32 = 3;
+const PRECISION_BITS: u32 = 3;
 /// Enough for `u32::MAX` microseconds, which is 71 minutes.
 const BUCKETS: usize = 240;
 
@@ -81,15 +81,15 @@ pub(crate) struct Bucket(u8);
 impl Bucket {
     pub(crate) fn of(duration: Duration) -> Self {
         let micros = u32::try_from(duration.as_micros()).unwrap_or(u32::MAX);
-        let shift = micros.max(1).ilog2().saturating_sub(PRECISION);
-        let bucket = (shift << PRECISION).saturating_add(micros >> shift);
+        let shift = micros.max(1).ilog2().saturating_sub(PRECISION_BITS);
+        let bucket = (shift << PRECISION_BITS).saturating_add(micros >> shift);
         Self(u8::try_from(bucket).unwrap_or(u8::MAX))
     }
 
     pub(crate) fn middle(self) -> Duration {
         let bucket = u64::from(self.0);
-        let shift = (bucket >> PRECISION).saturating_sub(1);
-        let start = bucket.saturating_sub(shift << PRECISION) << shift;
+        let shift = (bucket >> PRECISION_BITS).saturating_sub(1);
+        let start = bucket.saturating_sub(shift << PRECISION_BITS) << shift;
         Duration::from_micros(start.saturating_add((1 << shift) / 2))
     }
 }
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn many_statuses_do_not_displace_rejections() {
+    fn rejections_are_still_counted_after_many_status_codes() {
         let recent = Recent::new();
         for status in 500..1000 {
             recent.add(Some(Reason::Response(NonZeroU16::new(status))), None);

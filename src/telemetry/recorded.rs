@@ -424,7 +424,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn busy_gauge_increments_the_value_in_the_recorder() {
+    async fn recently_used_gauge_sends_only_its_change_to_the_recorder() {
         let recorder = DeletingRecorder::default();
         let _current = metrics::set_default_local_recorder(&recorder);
         time::now();

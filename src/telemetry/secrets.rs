@@ -157,7 +157,7 @@ fn ends_in_query(text: &str) -> bool {
 
 /// Returns true if `next` starts with the secret value of the field `name`.
 fn introduces_secret(name: &str, marks: &str, next: &str) -> bool {
-    const PASSWORDS: [&str; 5] = ["password", "passwd", "pwd", "passphrase", "secret"];
+    const PASSWORD_FIELDS: [&str; 5] = ["password", "passwd", "pwd", "passphrase", "secret"];
     const SECRET_FIELDS: [&str; 12] = [
         "pass",
         "token",
@@ -175,7 +175,7 @@ fn introduces_secret(name: &str, marks: &str, next: &str) -> bool {
     let is_option = name.starts_with("--");
     let name = name.replace(['_', '-'], "").to_ascii_lowercase();
     let is_one_of = |ends: &[&str]| ends.iter().any(|end| name.ends_with(end));
-    let is_field = is_one_of(&PASSWORDS) || is_one_of(&SECRET_FIELDS);
+    let is_field = is_one_of(&PASSWORD_FIELDS) || is_one_of(&SECRET_FIELDS);
     let word = next.split(' ').next().unwrap_or_default();
     let is_prose = marks == " " && word.chars().all(|it| it.is_lowercase() || it == ':');
     let separator = marks.trim_start_matches([' ', '"', '\'', '\\']);

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn layers_of_a_family_share_series_until_the_last_ends() {
+    fn layers_of_a_family_share_metrics_until_all_are_dropped() {
         let host = Name::from("a").in_family("hosts");
         let other = Name::from("b").in_family(host.label());
         let make = |name| {

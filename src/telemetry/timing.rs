@@ -107,7 +107,7 @@ impl Durations {
     }
 }
 
-/// Chooses all calls of a quiet layer, and one in [`ONE_IN`] of a busy layer.
+/// Chooses all calls of a quiet layer, and one in [`CALLS_PER_SAMPLE`] of a busy layer.
 #[derive(Debug)]
 struct Sample {
     is_busy: Toggle,
@@ -116,7 +116,7 @@ struct Sample {
     calls: Number,
 }
 
-const ONE_IN: u32 = 16;
+const CALLS_PER_SAMPLE: u32 = 16;
 const BUSY_CALLS_A_SECOND: f64 = 100.0;
 
 thread_local! {
@@ -143,14 +143,19 @@ impl Sample {
         let random = RNG_STATE.get().wrapping_mul(1_664_525);
         let random = random.wrapping_add(1_013_904_223);
         RNG_STATE.set(random);
-        random <= u32::MAX / ONE_IN
+        random <= u32::MAX / CALLS_PER_SAMPLE
     }
 
     /// Counts a selected call. Threads may lose each other's counts, which only delays a change of
     /// `is_busy`.
     fn count(&self, now_millis: f64) {
         let was_busy = self.is_busy.is_on();
-        let calls = self.calls.get() + if was_busy { ONE_IN.into() } else { 1.0 };
+        let calls = self.calls.get()
+            + if was_busy {
+                CALLS_PER_SAMPLE.into()
+            } else {
+                1.0
+            };
         let seconds = (now_millis - self.began_millis.get()).abs() / 1000.0;
         let is_over = seconds >= 1.0;
         let is_busy = calls >= BUSY_CALLS_A_SECOND * seconds.max(1.0) || (was_busy && !is_over);

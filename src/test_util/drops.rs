@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn call_is_dropped_once_at_each_point() {
+    async fn call_is_dropped_once_at_each_cancellation_point() {
         let call = || async {
             sleep(Duration::from_secs(1)).await;
             sleep(Duration::from_secs(1)).await;

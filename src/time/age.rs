@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn age_has_one_unit() {
+    fn age_is_displayed_in_a_single_unit() {
         let age = |seconds| Age(Duration::from_secs(seconds)).to_string();
         assert_eq!(
             [age(0), age(59), age(60), age(3599)],

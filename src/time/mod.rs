@@ -17,14 +17,14 @@ const RECENT_PRECISION: Duration = Duration::from_millis(16);
 
 thread_local! {
     static RECENT_MILLIS: Cell<f64> = const { Cell::new(0.0) };
-    static NEXT_RECENT: Cell<Option<Instant>> = const { Cell::new(None) };
+    static NEXT_REFRESH_AT: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
 /// Returns the current time of tokio's clock, which tests can pause.
 #[inline]
 pub(crate) fn now() -> Instant {
     let now = Instant::now();
-    let next = NEXT_RECENT.try_with(Cell::get).ok().flatten();
+    let next = NEXT_REFRESH_AT.try_with(Cell::get).ok().flatten();
     if next.is_none_or(|next| next <= now) {
         update_recent(now);
     }
@@ -37,7 +37,7 @@ fn update_recent(now: Instant) {
     let start = START.get_or_init(|| now);
     let elapsed = now.saturating_duration_since(*start);
     RECENT_MILLIS.set(elapsed.as_secs_f64() * 1000.0);
-    NEXT_RECENT.set(after(now, RECENT_PRECISION));
+    NEXT_REFRESH_AT.set(after(now, RECENT_PRECISION));
 }
 
 /// Returns the milliseconds since the first call of [`now`], as of this thread's last call of it.
@@ -47,8 +47,8 @@ pub(crate) fn recent_millis() -> f64 {
     RECENT_MILLIS.try_with(Cell::get).unwrap_or_default()
 }
 
-/// Returns the real milliseconds since the first call, which a paused test does not stop. Only for
-/// telemetry.
+/// Returns the milliseconds since this function was first called. It reads the real clock, which a
+/// paused test does not stop. Only for telemetry.
 #[expect(clippy::disallowed_methods, reason = "recorders go by real time")]
 pub(crate) fn elapsed_millis() -> f64 {
     static START: OnceLock<std::time::Instant> = OnceLock::new();
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn overflow_is_none_and_none_is_latest() {
+    fn overflowing_instant_is_none_and_counts_as_the_latest() {
         let start = now();
         assert_eq!(after(start, Duration::MAX), None);
         assert_eq!(after(start, Duration::ZERO), Some(start));
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn nanoseconds_saturate() {
+    fn conversion_to_nanoseconds_saturates() {
         assert_eq!(nanos(Duration::ZERO), 0);
         assert_eq!(nanos(Duration::from_nanos(u64::MAX - 1)), u64::MAX - 1);
         assert_eq!(nanos(Duration::from_nanos(u64::MAX)), u64::MAX);

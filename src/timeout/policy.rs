@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn elapsed_includes_late_expiry() {
+    fn elapsed_time_includes_the_delay_of_a_late_timer() {
         let now = time::now();
         let (effective, ends) = start(SECOND, None, now);
         let expired = effective.expire(ends.unwrap(), now + 3 * SECOND);

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn i2_discarded_context_keeps_at_most_its_state() {
+    fn i2_restarted_trace_keeps_at_most_the_tracestate() {
         for (boundary, state) in [(Boundary::Restart, ""), (Boundary::RestartKeepState, "a=1")] {
             let peer: TraceContext = PARENT.parse().unwrap();
             let discarded = |root: &TraceContext, replaced: Option<&TraceContext>| {

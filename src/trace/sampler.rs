@@ -93,12 +93,12 @@ pub struct ByRatio {
 
 impl ByRatio {
     /// 2^63: the number of values that 8 bytes can have after halving.
-    const VALUES: u64 = 1 << 63;
+    const VALUE_COUNT: u64 = 1 << 63;
 
     /// Samples this share of the traces, with a resolution of one millionth.
     pub fn new(ratio: Ratio) -> Self {
         Self {
-            bound: ratio.of(Self::VALUES),
+            bound: ratio.of(Self::VALUE_COUNT),
         }
     }
 }
@@ -123,20 +123,20 @@ pub struct ByThreshold {
 
 impl ByThreshold {
     /// 2^56: the number of values of 7 bytes.
-    const VALUES: u64 = 1 << 56;
-    const RIGHT_MOST: u128 = 0xff_ffff_ffff_ffff;
+    const VALUE_COUNT: u64 = 1 << 56;
+    const LAST_7_BYTES_MASK: u128 = 0xff_ffff_ffff_ffff;
 
     /// Samples this share of the traces, with a resolution of one millionth.
     pub fn new(ratio: Ratio) -> Self {
         Self {
-            threshold: Self::VALUES.saturating_sub(ratio.of(Self::VALUES)),
+            threshold: Self::VALUE_COUNT.saturating_sub(ratio.of(Self::VALUE_COUNT)),
         }
     }
 }
 
 impl Sampler for ByThreshold {
     fn sample(&self, root: &TraceContext, _replaced: Option<&TraceContext>) -> bool {
-        let random = u128::from_be_bytes(root.trace_id().to_bytes()) & Self::RIGHT_MOST;
+        let random = u128::from_be_bytes(root.trace_id().to_bytes()) & Self::LAST_7_BYTES_MASK;
         random >= u128::from(self.threshold)
     }
 }
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn larger_share_includes_a_smaller_one() {
+    fn larger_ratio_samples_all_traces_of_a_smaller_one() {
         let seed = std::env::var("MAINSTAY_SEED").map_or(7, |seed| seed.parse().unwrap());
         println!("MAINSTAY_SEED={seed}");
         let rng = Rng::seeded(seed);
@@ -217,7 +217,7 @@ mod tests {
 
     /// The expected values are the decisions of `TraceIdRatioBased` in `opentelemetry_sdk` 0.33.
     #[test]
-    fn by_ratio_matches_opentelemetry() {
+    fn ratio_sampler_decides_like_opentelemetry() {
         let sampled = |share, low: u64| {
             let id = (0xabcd_u128 << 112) | u128::from(low);
             let root = TraceContext::new(

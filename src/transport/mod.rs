@@ -121,7 +121,7 @@ mod tests {
     use std::fmt;
 
     #[test]
-    fn refused_connection_was_not_sent_and_counts() {
+    fn refused_connection_is_a_failure_with_nothing_sent() {
         let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
         assert_eq!(outcome(&refused), Outcome::Failure(NOT_SENT));
     }

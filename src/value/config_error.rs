@@ -16,7 +16,7 @@ pub struct ConfigError {
 
 /// Renamed settings, as `(former name, current name)`. Serialized settings and
 /// [`ConfigError::field`] still use the former names.
-const RENAMED: &[(&str, &str)] = &[
+const RENAMED_SETTINGS: &[(&str, &str)] = &[
     ("base", "base_delay"),
     ("delay_max", "max_delay"),
     ("elapsed_max", "max_elapsed"),
@@ -26,7 +26,7 @@ const RENAMED: &[(&str, &str)] = &[
 
 /// Returns the current name of a setting.
 pub(crate) fn current_name(name: &str) -> &str {
-    let renamed = RENAMED.iter().find(|(former, _)| *former == name);
+    let renamed = RENAMED_SETTINGS.iter().find(|(former, _)| *former == name);
     renamed.map_or(name, |(_, current)| current)
 }
 

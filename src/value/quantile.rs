@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::value::Ratio;
 
 /// Each doubling of the duration has 2⁴ buckets, so a quantile is at most a sixteenth too long.
-const PRECISION: u32 = 4;
+const PRECISION_BITS: u32 = 4;
 /// Enough for `u32::MAX` microseconds, which is 71 minutes.
 const BUCKETS: usize = 464;
 
@@ -74,13 +74,13 @@ impl Quantiles {
 
 fn bucket_of(duration: Duration) -> usize {
     let micros = u32::try_from(duration.as_micros()).unwrap_or(u32::MAX);
-    let shift = micros.max(1).ilog2().saturating_sub(PRECISION);
-    (shift << PRECISION).saturating_add(micros >> shift) as usize
+    let shift = micros.max(1).ilog2().saturating_sub(PRECISION_BITS);
+    (shift << PRECISION_BITS).saturating_add(micros >> shift) as usize
 }
 
 fn start_of(bucket: usize) -> Duration {
-    let shift = (bucket >> PRECISION).saturating_sub(1);
-    Duration::from_micros((bucket.saturating_sub(shift << PRECISION) as u64) << shift)
+    let shift = (bucket >> PRECISION_BITS).saturating_sub(1);
+    Duration::from_micros((bucket.saturating_sub(shift << PRECISION_BITS) as u64) << shift)
 }
 
 #[cfg(all(test, not(mainstay_loom)))]

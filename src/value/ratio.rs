@@ -20,13 +20,15 @@ pub struct Ratio {
     millionths: u32,
 }
 
-const WHOLE: u32 = 1_000_000;
+const MILLION: u32 = 1_000_000;
 
 impl Ratio {
     /// 0 %.
     pub const ZERO: Self = Self { millionths: 0 };
     /// 100 %.
-    pub const ONE: Self = Self { millionths: WHOLE };
+    pub const ONE: Self = Self {
+        millionths: MILLION,
+    };
 
     /// Converts a fraction, rounded to the nearest millionth.
     ///
@@ -41,7 +43,7 @@ impl Ratio {
             clippy::cast_sign_loss,
             reason = "the product lies in 0 ..= 1_000_000"
         )]
-        let millionths = (share * f64::from(WHOLE)).round() as u32;
+        let millionths = (share * f64::from(MILLION)).round() as u32;
         Ok(Self { millionths })
     }
 
@@ -59,25 +61,25 @@ impl Ratio {
     /// For constants of this crate. `percent` must be at most 100.
     pub(crate) const fn hundredths(percent: u8) -> Self {
         Self {
-            millionths: (percent as u32).saturating_mul(WHOLE / 100),
+            millionths: (percent as u32).saturating_mul(MILLION / 100),
         }
     }
 
     /// Returns the share as a fraction.
     pub fn as_f64(self) -> f64 {
-        f64::from(self.millionths) / f64::from(WHOLE)
+        f64::from(self.millionths) / f64::from(MILLION)
     }
 
     /// Returns this share of `whole`, rounded down.
     pub fn of(self, whole: u64) -> u64 {
         let scaled = u128::from(whole).saturating_mul(u128::from(self.millionths));
-        let share = scaled.checked_div(u128::from(WHOLE)).unwrap_or(0);
+        let share = scaled.checked_div(u128::from(MILLION)).unwrap_or(0);
         u64::try_from(share).unwrap_or(u64::MAX)
     }
 
     /// Returns true if `part` is at least this share of `whole`, and `whole` is above 0.
     pub fn is_reached(self, part: u64, whole: u64) -> bool {
-        let part = u128::from(part).saturating_mul(u128::from(WHOLE));
+        let part = u128::from(part).saturating_mul(u128::from(MILLION));
         whole > 0 && part >= u128::from(whole).saturating_mul(u128::from(self.millionths))
     }
 

@@ -34,7 +34,7 @@ use super::{CircuitState, Policy};
 const FAILURES_PER_PENDING_CALL: f64 = 50.0;
 /// A call is unusually long from this multiple of the mean duration. Only one call in fifty takes
 /// so long, if durations are exponentially distributed.
-const TAIL_FACTOR: u32 = 4;
+const TAIL_LATENCY_FACTOR: u32 = 4;
 /// The streak must have lasted this multiple of the time that the breaker needs to notice a
 /// recovery.
 const MIN_OUTAGE_FACTOR: u32 = 10;
@@ -227,7 +227,7 @@ impl OutageDetector {
     /// seem to hang.
     fn suggests_recovery(&self, age: Duration) -> bool {
         let success = self.history.usual_duration().unwrap_or(Duration::MAX);
-        self.failure_tail_duration() < age && age < success.saturating_mul(TAIL_FACTOR)
+        self.failure_tail_duration() < age && age < success.saturating_mul(TAIL_LATENCY_FACTOR)
     }
 
     /// Returns true if a call of this age began no earlier than the failure streak.
@@ -238,7 +238,7 @@ impl OutageDetector {
 
     /// Returns a duration that few failed calls exceed.
     fn failure_tail_duration(&self) -> Duration {
-        self.mean_failure().saturating_mul(TAIL_FACTOR)
+        self.mean_failure().saturating_mul(TAIL_LATENCY_FACTOR)
     }
 
     fn mean_failure(&self) -> Duration {

@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_of_a_context_is_reported() {
+    fn reading_reports_validity_of_traceparent_and_tracestate() {
         use {ParentFound as P, StateFound as S};
         let longest = format!("{}={}", "k".repeat(256), "v".repeat(256));
         let long = format!("a={},{longest}", "v".repeat(256));
@@ -321,7 +321,7 @@ mod tests {
 
     /// S11: at least 512 characters are propagated, whatever the limit.
     #[test]
-    fn s11_limit_is_at_least_512_bytes() {
+    fn s11_tracestate_limit_is_at_least_512_bytes() {
         let member = |key: char, length: usize| format!("{key}={}", "v".repeat(length - 2));
         let full = [
             member('a', 101),

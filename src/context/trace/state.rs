@@ -143,7 +143,7 @@ impl FromStr for TraceState {
 }
 
 const MEMBERS_MAX: usize = 32;
-const PART_MAX: usize = 256;
+const KEY_OR_VALUE_BYTES_MAX: usize = 256;
 /// Members longer than this are dropped first if a list is too long.
 const LONG_MEMBER_BYTES: usize = 128;
 
@@ -198,12 +198,12 @@ fn is_key(key: &[u8]) -> bool {
     };
     let may_follow =
         |byte: &u8| is_lower_or_digit(*byte) || matches!(byte, b'_' | b'-' | b'*' | b'/' | b'@');
-    key.len() <= PART_MAX && is_lower_or_digit(*first) && rest.iter().all(may_follow)
+    key.len() <= KEY_OR_VALUE_BYTES_MAX && is_lower_or_digit(*first) && rest.iter().all(may_follow)
 }
 
 fn is_value(value: &[u8]) -> bool {
     let is_allowed = |byte: &u8| matches!(byte, b' '..=b'~') && !matches!(byte, b',' | b'=');
-    value.len() <= PART_MAX
+    value.len() <= KEY_OR_VALUE_BYTES_MAX
         && value.last().is_some_and(|last| *last != b' ')
         && value.iter().all(is_allowed)
 }

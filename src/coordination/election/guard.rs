@@ -229,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn floor_only_increases_and_largest_token_is_removed() {
+    fn token_floor_only_rises_and_is_cleared_when_exhausted() {
         let token = |number| FencingToken::from_number(number).unwrap();
         let floor = Floor::default();
         assert!(!floor.clear_if_exhausted());

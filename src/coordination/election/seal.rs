@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gate_as_seal_returns_highest_token() {
+    fn sealing_a_gate_with_an_old_token_reports_the_highest() {
         let high = FencingToken::from_number(7).unwrap();
         let gate = FencingGate::in_memory(Some(high));
         let rejected = Seal::seal(&gate, FencingToken::FIRST).now_or_never();
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn unsealed_error_has_gate_error_as_source() {
+    fn error_of_a_failed_seal_has_the_gate_error_as_source() {
         let error = Unsealed::from(GateError::Unrecorded);
         let source = error.source().unwrap().to_string();
         assert_eq!(source, GateError::Unrecorded.to_string());

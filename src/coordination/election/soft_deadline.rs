@@ -7,7 +7,7 @@ use crate::coordination::Moment;
 use crate::sync::atomic::{AtomicU64, Ordering};
 
 /// The value that marks a term as over. It never changes again.
-const OVER: u64 = 0;
+const TERM_OVER: u64 = 0;
 
 /// The soft deadline, in nanoseconds since the origin of the clock. 0 means that the term is over.
 ///
@@ -30,7 +30,7 @@ impl SoftDeadline {
     #[inline]
     pub(super) fn time_left(&self, now: impl Fn() -> Moment) -> Option<Duration> {
         let mut deadline = self.0.load(Ordering::Relaxed);
-        while deadline != OVER {
+        while deadline != TERM_OVER {
             // Read the clock after the load. An earlier reading could be much older than the
             // deadline.
             let left = deadline.saturating_sub(nanos(now()));
@@ -39,9 +39,9 @@ impl SoftDeadline {
             }
             let ended =
                 self.0
-                    .compare_exchange(deadline, OVER, Ordering::Relaxed, Ordering::Relaxed);
+                    .compare_exchange(deadline, TERM_OVER, Ordering::Relaxed, Ordering::Relaxed);
             deadline = match ended {
-                Ok(_) => OVER,
+                Ok(_) => TERM_OVER,
                 // The term was renewed or given up in the meantime.
                 Err(current) => current,
             };
@@ -52,7 +52,7 @@ impl SoftDeadline {
     /// Extends the deadline. Returns false if the term is over.
     #[must_use]
     pub(super) fn renew(&self, deadline: Moment) -> bool {
-        let later = |current: u64| (current != OVER).then(|| current.max(nanos(deadline)));
+        let later = |current: u64| (current != TERM_OVER).then(|| current.max(nanos(deadline)));
         self.0
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, later)
             .is_ok()
@@ -60,8 +60,8 @@ impl SoftDeadline {
 
     /// Ends the term. Returns its deadline, or `None` if the term was already over.
     pub(super) fn give_up(&self) -> Option<Moment> {
-        let deadline = self.0.swap(OVER, Ordering::Relaxed);
-        (deadline != OVER).then(|| Moment::from_origin(Duration::from_nanos(deadline)))
+        let deadline = self.0.swap(TERM_OVER, Ordering::Relaxed);
+        (deadline != TERM_OVER).then(|| Moment::from_origin(Duration::from_nanos(deadline)))
     }
 }
 

@@ -99,7 +99,7 @@ fn dropped_entry_leaves_no_waiter() {
 }
 
 #[tokio::test]
-async fn entry_without_overlap_waits_for_record() {
+async fn entry_without_overlap_waits_until_its_term_is_stored() {
     let gate = FencingGate::durable(EphemeralTokenStore::new("ledger"));
     assert!(matches!(
         enter_without_overlap(&gate, 1),

@@ -81,7 +81,7 @@ pub(super) struct ProposerView {
 }
 
 /// The maximum number of distinct requests. A `World` stores them as a bit set of this size.
-const REQUESTS: usize = 128;
+const MAX_REQUESTS: usize = 128;
 
 pub(super) struct Transitions {
     pub(super) bounds: Bounds,
@@ -94,7 +94,7 @@ pub(super) struct Transitions {
     /// Sets of replies, sorted.
     pub(super) sets: Interner<Vec<u16>, Vec<u16>>,
     /// Indexed by acceptor and request. Most of the search consists of lookups here.
-    acceptor_steps: Vec<[Option<AcceptorStep>; REQUESTS]>,
+    acceptor_steps: Vec<[Option<AcceptorStep>; MAX_REQUESTS]>,
     proposer_steps: Map<(u16, ProposerInput), ProposerStep>,
     advanced: [Map<u16, u16>; 2],
     crashed: Map<u16, u16>,
@@ -209,7 +209,7 @@ impl Transitions {
     pub(super) fn step_acceptor(&mut self, acceptor: u16, request: u8) -> AcceptorStep {
         let (row, index) = (usize::from(acceptor), usize::from(request));
         if self.acceptor_steps.len() <= row {
-            self.acceptor_steps.resize(row + 1, [None; REQUESTS]);
+            self.acceptor_steps.resize(row + 1, [None; MAX_REQUESTS]);
         }
         if let Some(acceptor_step) = self.acceptor_steps[row][index] {
             return acceptor_step;
@@ -266,7 +266,7 @@ impl Transitions {
                 let id = self.requests.id(message, || message);
                 u8::try_from(id)
                     .ok()
-                    .filter(|id| usize::from(*id) < REQUESTS)
+                    .filter(|id| usize::from(*id) < MAX_REQUESTS)
                     .expect("there are fewer than 128 distinct requests")
             }),
             event,

@@ -21,14 +21,14 @@ pub(super) const LENGTH: usize = 2 * HALF_LENGTH;
 pub(super) const MAX_NAME: usize = 32;
 
 const HALF_LENGTH: usize = 4096;
-const SLOT: usize = 64;
-const SLOTS: usize = HALF_LENGTH / SLOT;
+const SLOT_LENGTH: usize = 64;
+const SLOTS: usize = HALF_LENGTH / SLOT_LENGTH;
 const MAGIC: &[u8; 8] = b"mstoken1";
 
 /// 64 bytes: a checksum, followed by the content. The checksum also covers the number of the slot.
-pub(super) type Slot = [u8; SLOT];
+pub(super) type Slot = [u8; SLOT_LENGTH];
 
-const BLANK: Slot = [0; SLOT];
+const BLANK: Slot = [0; SLOT_LENGTH];
 
 /// The content of a file.
 #[derive(Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub(super) struct Journal {
 
 /// Returns the bytes of a new file that contains only `last`.
 pub(super) fn new_file_bytes(name: &str, last: Option<TokenRecord>) -> Result<Vec<u8>, StoreError> {
-    let mut header = [0; SLOT];
+    let mut header = [0; SLOT_LENGTH];
     write_bytes(&mut header, 4, MAGIC);
     let length = u8::try_from(name.len()).unwrap_or(u8::MAX);
     if !(1..=MAX_NAME).contains(&usize::from(length)) {
@@ -62,13 +62,13 @@ pub(super) fn offsets(index: usize) -> Option<[usize; 2]> {
     if index >= SLOTS {
         return None;
     }
-    let first = index.checked_mul(SLOT)?;
+    let first = index.checked_mul(SLOT_LENGTH)?;
     Some([first, first.checked_add(HALF_LENGTH)?])
 }
 
 /// Returns the bytes of slot `index`.
 pub(super) fn slot(index: usize, record: TokenRecord) -> Slot {
-    let mut bytes = [0; SLOT];
+    let mut bytes = [0; SLOT_LENGTH];
     write_bytes(&mut bytes, 4, &record.token.number().to_le_bytes());
     if let Some(owner) = record.owner {
         write_bytes(&mut bytes, 12, &owner.incarnation.0.to_le_bytes());
@@ -92,7 +92,9 @@ pub(super) fn read(name: &str, bytes: &[u8]) -> Result<Journal, StoreError> {
         next: 1,
     };
     let mut is_past_end = false;
-    let pairs = first.chunks_exact(SLOT).zip(second.chunks_exact(SLOT));
+    let pairs = first
+        .chunks_exact(SLOT_LENGTH)
+        .zip(second.chunks_exact(SLOT_LENGTH));
     for (index, (a, b)) in pairs.enumerate() {
         match read_slot(index, a, b)? {
             SlotState::Blank | SlotState::Broken if index == 0 => {

@@ -13,7 +13,7 @@ fn term(number: u64, owner: Option<(u32, u128)>) -> TokenRecord {
 
 fn write(image: &mut [u8], index: usize, record: TokenRecord) {
     for at in offsets(index).unwrap() {
-        image[at..at + SLOT].copy_from_slice(&slot(index, record));
+        image[at..at + SLOT_LENGTH].copy_from_slice(&slot(index, record));
     }
 }
 
@@ -110,7 +110,7 @@ fn j2_flipped_byte_is_repaired_or_reported() {
 }
 
 #[test]
-fn j2_either_half_can_be_lost() {
+fn j2_record_survives_the_loss_of_either_half_of_the_file() {
     let (bytes, last) = file_with_terms(3);
     for lost in [0..HALF_LENGTH, HALF_LENGTH..LENGTH] {
         for filler in [0x00, 0xA5] {
@@ -132,8 +132,8 @@ fn j3_torn_write_leaves_the_old_or_the_new_record() {
     let mut written = bytes.clone();
     write(&mut written, 3, next);
     let [first, second] = offsets(3).unwrap();
-    for a in 0..=SLOT {
-        for b in 0..=SLOT {
+    for a in 0..=SLOT_LENGTH {
+        for b in 0..=SLOT_LENGTH {
             let mut torn = bytes.clone();
             torn[first..first + a].copy_from_slice(&written[first..first + a]);
             torn[second..second + b].copy_from_slice(&written[second..second + b]);
@@ -153,7 +153,7 @@ fn j3_j4_damage_not_caused_by_a_crash_is_an_error() {
         let (mut bytes, _) = file_with_terms(3);
         for &index in damaged_slots {
             for at in offsets(index).unwrap() {
-                bytes[at..at + SLOT].fill(filler);
+                bytes[at..at + SLOT_LENGTH].fill(filler);
             }
         }
         read("ledger", &bytes)
@@ -180,7 +180,7 @@ fn j3_j4_damage_not_caused_by_a_crash_is_an_error() {
     );
     let (mut bytes, _) = file_with_terms(3);
     let [first, _] = offsets(3).unwrap();
-    bytes[first..first + SLOT].copy_from_slice(&slot(3, term(1000, None)));
+    bytes[first..first + SLOT_LENGTH].copy_from_slice(&slot(3, term(1000, None)));
     assert!(
         matches!(read("ledger", &bytes), Err(StoreError::Corrupt(_))),
         "the copies differ"
@@ -188,7 +188,7 @@ fn j3_j4_damage_not_caused_by_a_crash_is_an_error() {
     let (mut bytes, _) = file_with_terms(3);
     let moved = slot(3, term(1000, None));
     for at in offsets(4).unwrap() {
-        bytes[at..at + SLOT].copy_from_slice(&moved);
+        bytes[at..at + SLOT_LENGTH].copy_from_slice(&moved);
     }
     assert_eq!(
         read("ledger", &bytes).unwrap().next,
@@ -210,7 +210,7 @@ fn unknown_file_is_foreign_and_empty_file_is_damaged() {
 fn file_format_is_stable() {
     let bytes = new_file_bytes("ledger", Some(term(7, Some((2, 3))))).unwrap();
     let hex = |slot: usize| {
-        let pairs = bytes[slot * SLOT..][..SLOT].chunks_exact(16);
+        let pairs = bytes[slot * SLOT_LENGTH..][..SLOT_LENGTH].chunks_exact(16);
         let number = |pair: &[u8]| u128::from_be_bytes(pair.try_into().unwrap());
         let texts: Vec<_> = pairs.map(|pair| format!("{:032x}", number(pair))).collect();
         texts.concat()
@@ -220,7 +220,11 @@ fn file_format_is_stable() {
     let record = "b135a6020700000000000000030000000000000000000000000000000200000001";
     assert_eq!(hex(1).trim_end_matches('0'), record);
     assert_eq!(bytes[..HALF_LENGTH], bytes[HALF_LENGTH..]);
-    assert!(bytes[2 * SLOT..HALF_LENGTH].iter().all(|&byte| byte == 0));
+    assert!(
+        bytes[2 * SLOT_LENGTH..HALF_LENGTH]
+            .iter()
+            .all(|&byte| byte == 0)
+    );
 }
 
 #[test]

@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn i1_next_service_gets_the_shortest_time() {
+    fn i1_next_service_gets_the_shortest_of_the_timeouts() {
         let limits = &limits(5 * MS, 100 * MS, Duration::ZERO);
         assert_eq!(time_given(limits, NONE, None), Some(100 * MS));
         assert_eq!(time_given(limits, 250 * MS, None), Some(100 * MS));
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn i2_no_call_is_made_below_the_minimum() {
+    fn i2_no_call_is_made_with_less_than_the_minimum_time() {
         let plain = &limits(5 * MS, NONE, Duration::ZERO);
         for none in [Duration::ZERO, MS, 5 * MS] {
             assert_eq!(time_given(plain, none, None), None, "{none:?}");

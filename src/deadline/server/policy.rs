@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn i1_request_gets_the_shortest_time() {
+    fn i1_request_gets_the_shortest_of_the_timeouts() {
         let limits = DeadlineServerConfig::default()
             .max(3 * SECOND)
             .default_time(2 * SECOND);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn i2_existing_deadline_that_passed_rejects() {
+    fn i2_request_is_rejected_if_its_existing_deadline_passed() {
         let now = time::now();
         for time in [Duration::ZERO, SECOND, NONE] {
             assert_eq!(

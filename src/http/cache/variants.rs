@@ -19,7 +19,7 @@ use super::stored::Stored;
 
 /// The overhead of an item in moka and in the store's bookkeeping. `tests/cache/memory.rs` checks
 /// the sum.
-const ITEM_BYTES: usize = 680;
+const ITEM_OVERHEAD_BYTES: usize = 680;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[expect(missing_debug_implementations, reason = "headers must not be logged")]
@@ -182,7 +182,9 @@ fn vary_key(query: &Query, vary: &[HeaderName]) -> Vec<u8> {
 /// entry.
 fn footprint(sizes: impl IntoIterator<Item = usize>, group: Option<u64>) -> Footprint {
     Footprint {
-        bytes: sizes.into_iter().fold(ITEM_BYTES, usize::saturating_add),
+        bytes: sizes
+            .into_iter()
+            .fold(ITEM_OVERHEAD_BYTES, usize::saturating_add),
         is_entry: group.is_some(),
         group,
     }

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_resembles_a_boundary_counts() {
+    fn text_that_resembles_a_boundary_changes_the_fingerprint() {
         let kind = |boundary: &str| format!("multipart/form-data; boundary={boundary}");
         let of = |boundary: &str, text: &str| {
             fingerprint(&kind(boundary), &form(boundary, &[("a", text)]))

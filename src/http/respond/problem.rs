@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn key_rejection_has_safe_new_key_and_is_not_cached() {
+    fn key_rejection_tells_if_a_new_key_is_safe_and_is_not_cached() {
         let kinds = [
             (Kind::KeyMissing, Some(true)),
             (Kind::KeyMalformed, Some(true)),
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn type_is_base_plus_kind_or_about_blank() {
+    fn problem_type_is_base_uri_plus_kind_or_about_blank() {
         let rejection = rejection(Kind::KeyReused, "keys");
         let problem = || Problem::of(&rejection, StatusCode::UNPROCESSABLE_ENTITY, false);
         let base = Some("https://errors.example/\"a\"#");

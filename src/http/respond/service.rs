@@ -150,7 +150,7 @@ where
         reason = "a future is not polled after completion"
     )]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        const COMPLETED: &str = "`ResponseFuture` polled after completion";
+        const POLLED_AFTER_COMPLETION: &str = "`ResponseFuture` polled after completion";
         let (inner, settings, is_closable) = match self.project().state.project() {
             StateProjection::Called {
                 inner,
@@ -158,7 +158,7 @@ where
                 is_closable,
             } => (inner, settings, *is_closable),
             StateProjection::Completed(response) => {
-                return Poll::Ready(Ok(response.take().expect(COMPLETED)));
+                return Poll::Ready(Ok(response.take().expect(POLLED_AFTER_COMPLETION)));
             }
         };
         let error = match ready!(inner.poll(cx)) {

@@ -209,7 +209,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn lease_is_renewed_every_third_until_the_ceiling() {
+    fn lease_is_renewed_each_third_of_its_length_up_to_a_limit() {
         let start = time::now();
         let mut lease = Lease::granted(start, 30 * SECOND, 60 * SECOND);
         assert_eq!(

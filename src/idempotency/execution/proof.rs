@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn overloaded_is_detected_only_when_not_wrapped() {
+    fn load_shed_error_is_detected_only_when_not_wrapped() {
         let overloaded = || BoxError::from(Overloaded::new());
         assert!(is_overloaded(&overloaded()));
         assert!(!is_overloaded(&BoxError::from("service overloaded")));

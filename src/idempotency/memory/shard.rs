@@ -16,7 +16,7 @@ use super::hash::KeyHashBuilder;
 use super::index::{Index, IndexPosition};
 
 /// Each time a shard has run this many operations, expired keys are swept from another shard.
-const SWEEP_OTHER_INTERVAL: usize = 8;
+const OTHER_SHARD_SWEEP_INTERVAL: usize = 8;
 
 /// A map shrinks if it uses less than an eighth of its capacity and the capacity is larger than
 /// this.
@@ -47,7 +47,7 @@ impl Shard {
         }
     }
 
-    /// Returns `None` if the key is new and the store has no capacity for it.
+    /// Tries to claim a key. Returns `None` if the key is new and the store has no capacity for it.
     pub(super) fn claim(
         &mut self,
         claim: &Claim,
@@ -55,7 +55,7 @@ impl Shard {
         operation: &mut Operation<'_>,
     ) -> Option<Claimed> {
         if let Some(indexed) = self.entries.get(&claim.key) {
-            // The fast path of most duplicates: they change nothing.
+            // Fast path: most duplicate requests do not change the entry.
             if let Some(replay) = indexed.entry.replay(claim, now) {
                 return Some(replay);
             }
@@ -77,7 +77,8 @@ impl Shard {
         known.unwrap_or(Fenced::Gone)
     }
 
-    /// Returns `None` if the store has no capacity for the result, or for a new key.
+    /// Finishes a claim with its result. Returns `None` if the store has no capacity for the
+    /// result, or for a new key.
     pub(super) fn finish(
         &mut self,
         claim: &Claim,
@@ -97,7 +98,8 @@ impl Shard {
             self.change(&claim.key, now, operation, |_| ());
             return self.add(claim.key, operation, record, finish);
         }
-        // A finish that stores nothing needs no capacity, and must not demote another record.
+        // A finish that stores nothing needs no capacity, and must not turn another key's record
+        // into a tombstone.
         if indexed.entry.noop_finish_response(claim).is_none()
             && !operation.take(Usage::record(record))
         {
@@ -142,7 +144,7 @@ impl Shard {
             if let Some(indexed) = self.entries.get_mut(&key) {
                 indexed.position.clear_expiry();
             }
-            // If the expiry was postponed, this updates the index.
+            // Even an empty change removes an expired key, or indexes a postponed expiry.
             self.change(&key, now, operation, |_| ());
             Some(())
         });
@@ -182,9 +184,9 @@ impl Shard {
     /// Removes the notifier if its last listener leaves.
     pub(super) fn stop_listening(&mut self, key: &StoreKey, notifier: Arc<Notify>) {
         let current = self.notifiers.get(key);
-        // The map and this listener hold one reference each. Ours is dropped before the lock is
-        // released. So if two listeners leave together, the second one reads a count of 2 and
-        // removes the notifier.
+        // The map and this listener hold one reference each. This listener's reference is dropped
+        // before the lock is released. So if two listeners leave together, the second one reads a
+        // count of 2 and removes the notifier.
         if current.is_some_and(|current| Arc::ptr_eq(current, &notifier))
             && Arc::strong_count(&notifier) == 2
         {
@@ -193,12 +195,13 @@ impl Shard {
         }
     }
 
-    /// Counts an operation. After every [`SWEEP_OTHER_INTERVAL`] operations, returns the offset of
-    /// the next shard to sweep. So expired keys are removed even from shards that are not used.
+    /// Counts an operation. After every [`OTHER_SHARD_SWEEP_INTERVAL`] operations, returns the
+    /// offset of the next shard to sweep. So expired keys are removed even from shards that are not
+    /// used.
     pub(super) fn next_sweep_offset(&mut self) -> Option<usize> {
         self.operations = self.operations.wrapping_add(1);
-        let is_time = self.operations % SWEEP_OTHER_INTERVAL == 0;
-        is_time.then_some(self.operations / SWEEP_OTHER_INTERVAL)
+        let is_time = self.operations % OTHER_SHARD_SWEEP_INTERVAL == 0;
+        is_time.then_some(self.operations / OTHER_SHARD_SWEEP_INTERVAL)
     }
 
     /// Returns the numbers of claimed keys, finished keys, and tombstones among the finished ones.

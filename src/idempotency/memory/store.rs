@@ -22,14 +22,14 @@ use super::shard::Shard;
 use super::{MemorySnapshot, MemoryStoreConfig};
 
 /// The fewest keys for which a shard is worthwhile. A store with small limits has a single shard,
-/// which demotes records strictly by age.
+/// which replaces records with tombstones strictly by age.
 const SHARD_KEYS_MIN: usize = 1024;
 const SHARDS_MAX: usize = 64;
 
 /// The most keys that an operation checks for expiry: in its own shard, and in the other shard that
 /// it occasionally sweeps. An operation adds at most one key, so both sweeps keep up with new keys.
-const SWEEP_OWN: usize = 4;
-const SWEEP_OTHER: usize = 32;
+const OWN_SHARD_SWEEP_KEYS: usize = 4;
+const OTHER_SHARD_SWEEP_KEYS: usize = 32;
 /// The most keys that are checked for expiry at a time, if the store is full or for a snapshot.
 const SWEEP_BATCH: usize = 256;
 
@@ -39,13 +39,13 @@ const CAPACITY_ATTEMPTS_MAX: usize = 4;
 
 /// The most records that are demoted to tombstones, or keys that are removed, for one new record. A
 /// result that needs more is kept as a tombstone. This bounds the work of one call, and the number
-/// of other results that it evicts. A new key needs fewer steps than this, because each demoted
-/// record frees at least one byte.
+/// of other results that it evicts. A new key stays below this limit, because each demoted record
+/// frees at least one byte.
 const DEMOTIONS_MAX: usize = 1024;
 const _: () = assert!(DEMOTIONS_MAX > KEY_BYTES);
-/// After this many demotions, the store estimates whether [`DEMOTIONS_MAX`] of them would free
-/// enough bytes, and stops if not.
-const DEMOTIONS_SAMPLE: usize = 64;
+/// After this many records were demoted to tombstones, the store estimates whether
+/// [`DEMOTIONS_MAX`] demotions would free enough bytes, and stops if not.
+const DEMOTIONS_BEFORE_ESTIMATE: usize = 64;
 
 /// Keeps claims and results in the memory of this process, within limits.
 ///
@@ -165,13 +165,15 @@ fn shard_count(config: &MemoryStoreConfig) -> usize {
 #[derive(Debug, Default)]
 struct DemotionBudget {
     steps: usize,
-    /// How many bytes were missing at first.
+    /// The bytes of capacity that the call lacked before it freed any.
     missing: usize,
 }
 
 impl DemotionBudget {
-    /// Counts a step and returns true if it is allowed. It stops early if even thousands of small
-    /// records would not free enough bytes, so that few of them are demoted in vain.
+    /// Counts one try to free capacity, such as replacing a record with a tombstone. Returns false
+    /// after [`DEMOTIONS_MAX`] tries. Can also return false at try [`DEMOTIONS_BEFORE_ESTIMATE`],
+    /// if the rate so far is too low to free the missing bytes within that limit. This limits the
+    /// records that are lost for new data that will not fit anyway.
     fn allows_step(&mut self, missing: usize) -> bool {
         if self.steps == 0 {
             self.missing = missing;
@@ -179,8 +181,8 @@ impl DemotionBudget {
         self.steps = self.steps.saturating_add(1);
         let freed = self.missing.saturating_sub(missing);
         let is_hopeless = self.missing > DEMOTIONS_MAX
-            && self.steps == DEMOTIONS_SAMPLE
-            && freed < self.missing / (DEMOTIONS_MAX / DEMOTIONS_SAMPLE);
+            && self.steps == DEMOTIONS_BEFORE_ESTIMATE
+            && freed < self.missing / (DEMOTIONS_MAX / DEMOTIONS_BEFORE_ESTIMATE);
         self.steps <= DEMOTIONS_MAX && !is_hopeless
     }
 }
@@ -197,14 +199,14 @@ impl Shared {
     ) -> T {
         let shard_index = self.shard_index(key);
         let mut shard = self.shard(shard_index).lock();
-        let _ = shard.sweep(now, SWEEP_OWN, operation);
+        let _ = shard.sweep(now, OWN_SHARD_SWEEP_KEYS, operation);
         let result = action(&mut shard, operation);
         let next_sweep_offset = shard.next_sweep_offset();
         drop(shard);
         if let Some(offset) = next_sweep_offset {
-            // A locked shard is in use, so its own operations sweep it.
+            // Skips a locked shard: it is in use, so its own operations remove its expired keys.
             if let Some(mut other) = self.shard(shard_index.wrapping_add(offset)).try_lock() {
-                let _ = other.sweep(now, SWEEP_OTHER, operation);
+                let _ = other.sweep(now, OTHER_SHARD_SWEEP_KEYS, operation);
             }
         }
         result
@@ -255,8 +257,8 @@ impl Shared {
         None
     }
 
-    /// Forgets expired keys, or demotes a record if that helps. Returns true if it has freed
-    /// anything.
+    /// Forgets expired keys, or replaces a record with a tombstone if the shortage is one of record
+    /// bytes. Returns true if it has freed anything.
     ///
     /// Keys are spread evenly over the shards, so the order of the shards matters little. The
     /// oldest record of a shard is about the oldest of all.
@@ -365,7 +367,7 @@ impl Store for MemoryStore {
         let shard = self.shared.shard(self.shared.shard_index(key));
         if let Some((listener, notified)) = KeyListener::new(shard, *key, time::now()) {
             let wait = wait.min(listener.lease_left());
-            // The caller claims again in both cases.
+            // The caller claims the key again, after a notification as well as after a timeout.
             let _ = tokio::time::timeout(wait, notified).await;
         }
     }

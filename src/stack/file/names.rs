@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn distance_counts_changed_letters() {
+    fn edit_distance_counts_changed_characters() {
         for (a, b, changes) in [
             ("", "", 0),
             ("", "abc", 3),

@@ -168,8 +168,8 @@ impl Outgoing {
         let mut redirect_check = RedirectCheck::default();
         let body: Option<Body> = match bytes_in_memory(&body) {
             Some(bytes) if bytes.is_empty() && parts.method.is_safe() => None,
-            Some(bytes) => Some(Bytes::from_owner(redirect_check.mark(bytes.clone())).into()),
-            None => Some(Body::wrap(redirect_check.mark(body))),
+            Some(bytes) => Some(Bytes::from_owner(redirect_check.track_drop(bytes.clone())).into()),
+            None => Some(Body::wrap(redirect_check.track_drop(body))),
         };
         let mut request = original.restore(parts)?;
         *request.body_mut() = body;

@@ -22,7 +22,7 @@ use tower::BoxError;
 
 use crate::guess::error_texts::failed_address;
 use crate::guess::redirect::RedirectWatch;
-use crate::guess::reqwest::{BodyMark, Marked, is_placeholder};
+use crate::guess::reqwest::{BodyDropTracker, DropTrackedBody, is_placeholder};
 use crate::http::Redirected;
 use crate::transport::Unsent;
 
@@ -30,7 +30,7 @@ use crate::transport::Unsent;
 #[derive(Default)]
 pub(super) struct RedirectCheck {
     /// `None` for a safe request without a body.
-    body: Option<BodyMark>,
+    body: Option<BodyDropTracker>,
     /// The URL of a request with a body.
     url: Option<Url>,
     /// reqwest drops a stream once it is sent, so a dropped stream is not a sign of a redirect.
@@ -40,9 +40,9 @@ pub(super) struct RedirectCheck {
 
 impl RedirectCheck {
     /// Wraps the body of the attempt, to learn when it is dropped.
-    pub(super) fn mark<B>(&mut self, body: B) -> Marked<B> {
-        let (body, mark) = Marked::new(body);
-        self.body = Some(mark);
+    pub(super) fn track_drop<B>(&mut self, body: B) -> DropTrackedBody<B> {
+        let (body, tracker) = DropTrackedBody::new(body);
+        self.body = Some(tracker);
         body
     }
 
@@ -65,7 +65,7 @@ impl RedirectCheck {
         let mut is_held = true;
         let result = poll_fn(|cx| {
             // Read before the poll, because the last poll drops the body in any case.
-            is_held = self.body.as_ref().is_none_or(BodyMark::is_held);
+            is_held = self.body.as_ref().is_none_or(BodyDropTracker::is_held);
             match &mut self.redirects {
                 Some(redirects) => redirects.poll(attempt.as_mut(), cx),
                 None => attempt.as_mut().poll(cx),

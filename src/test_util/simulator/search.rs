@@ -9,7 +9,7 @@ use super::run::{Run, run};
 use super::tally::Tally;
 
 /// The number of further seeds that `shrink` tries after it has disabled a kind of fault.
-const OTHER_SEEDS: u64 = 20;
+const EXTRA_SHRINK_SEEDS: u64 = 20;
 /// The number of events in the report of a failure.
 const TRACE_LINES: usize = 60;
 
@@ -45,7 +45,7 @@ pub fn shrink<C: Cluster>(failure: Failure, cluster: impl Fn(&Options) -> C) -> 
             continue;
         }
         let seed = without.seed();
-        let seeds = (0..=OTHER_SEEDS).map(|other| seed.wrapping_add(other));
+        let seeds = (0..=EXTRA_SHRINK_SEEDS).map(|other| seed.wrapping_add(other));
         let mut others = seeds.map(|seed| without.clone().with_seed(seed));
         if let Some(smaller) = others.find_map(|options| fails(&options)) {
             smallest = smaller;

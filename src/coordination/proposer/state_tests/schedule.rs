@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn no_attempt_starts_in_the_margin() {
+fn no_attempt_starts_in_the_safety_margin_of_the_lease() {
     let mut proposer = proposer();
     elect(&mut proposer, at(0));
     let retry = 50 * MS;
@@ -118,7 +118,7 @@ fn success_resets_the_backoff() {
 }
 
 #[test]
-fn seize_uses_ballot_and_token_above_all_seen() {
+fn attempt_after_a_release_exceeds_all_seen_ballots_and_tokens() {
     let mut proposer = proposer();
     let ballot = ballot_of(proposer.start(Moment::ORIGIN, u64::MAX));
     let live = Some(Live {

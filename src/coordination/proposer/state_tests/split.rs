@@ -8,7 +8,7 @@ fn sends_release(step: Step, ballot: Ballot) -> bool {
 
 /// The third acceptor is down, and the second one has promised a higher ballot.
 #[test]
-fn i7_outranked_candidate_without_majority_gives_up() {
+fn i7_candidate_without_majority_gives_up_on_higher_ballot() {
     let mut proposer = proposer();
     let ballot = ballot_of(proposer.start(Moment::ORIGIN, NO_JITTER));
     deliver_promises(&mut proposer, ballot, None, 0, at(1));
@@ -26,7 +26,7 @@ fn i7_outranked_candidate_without_majority_gives_up() {
 }
 
 #[test]
-fn i7_outranked_candidate_gives_up_in_the_prepare_phase() {
+fn i7_higher_ballot_ends_an_attempt_in_the_prepare_phase() {
     let mut proposer = proposer();
     let ballot = ballot_of(proposer.start(Moment::ORIGIN, NO_JITTER));
     assert_eq!(
@@ -42,7 +42,7 @@ fn i7_outranked_candidate_gives_up_in_the_prepare_phase() {
 }
 
 #[test]
-fn i7_nack_of_a_non_member_is_ignored() {
+fn i7_rejection_by_a_non_member_is_ignored() {
     let mut proposer = proposer();
     let ballot = ballot_of(proposer.start(Moment::ORIGIN, NO_JITTER));
     deliver_promises(&mut proposer, ballot, None, 0, at(1));
@@ -95,7 +95,7 @@ fn i7_temporary_rejection_is_retried() {
 
 /// A leader that is outranked continues to send, because its lease keeps the other candidate out.
 #[test]
-fn i7_outranked_renewal_continues() {
+fn i7_renewal_continues_despite_a_higher_ballot() {
     let mut proposer = proposer();
     elect(&mut proposer, at(1));
     let ballot = ballot_of(proposer.start(at(300), NO_JITTER));
