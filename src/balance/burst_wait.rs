@@ -21,8 +21,8 @@ const BURST_WINDOW: Duration = Duration::from_secs(1);
 /// A waiting call checks for test results at this interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A round of test calls, one to each of the untested endpoints whose health checks fail. Once
-/// those calls are sent, all other calls wait.
+/// A round of test calls to idle, untested endpoints whose health checks fail, one call to each.
+/// Once those calls are sent, all other calls wait.
 #[derive(Debug)]
 pub(super) struct BurstWait {
     ids: Vec<u32>,

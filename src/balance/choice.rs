@@ -79,9 +79,9 @@ impl Contender<'_> {
     /// Returns true if this endpoint should get the call instead of the best one so far.
     fn beats(&self, best: &Self) -> bool {
         // An endpoint with a lower weight is mostly idle, and would win too often. It wins only if
-        // the costs differ by more than the square of the ratio of the weights. So the loads can
-        // range from equal to that square, with the ratio itself in the middle. This handicap does
-        // not apply against an unhealthy endpoint.
+        // the costs differ by more than the square of the ratio of the weights. So the ratio of
+        // the loads stays between 1 and that square, whose geometric mean is the ratio of the
+        // weights. This rule does not apply against an unhealthy endpoint.
         let weight = |it: &Self| it.span.weight * it.member.ramp;
         let mut handicap = (weight(best) / weight(self)).max(1.0).powi(2);
         if best.penalty > UNHEALTHY_PENALTY * self.penalty {

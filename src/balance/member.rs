@@ -65,7 +65,8 @@ pub(super) enum State {
     Serving,
     /// The endpoint was added at this instant, and is in its slow start.
     Added(Instant),
-    /// The endpoint's ejection ended at this instant, and it is in its slow start.
+    /// The endpoint returned at this instant from an ejection, or from an exclusion by its health
+    /// checks. It is in its slow start.
     Returned(Instant),
     /// Gets only probes. The next one is due at this instant.
     Ejected(Instant),

@@ -38,7 +38,7 @@ pub(super) struct PickRequest {
     /// The hash of the request's sticky key.
     pub(super) key: Option<u64>,
     pub(super) tried: TriedEndpoints,
-    /// The seed for the random choices of this attempt.
+    /// The seed for the random choices, if the request has no sticky key.
     pub(super) seed: u64,
 }
 

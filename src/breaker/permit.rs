@@ -45,8 +45,8 @@ impl Permit {
         self.took = NonZeroU64::new(now.saturating_sub(self.started).max(1));
     }
 
-    /// Returns the start of the call. For a call whose result is recorded after its response, such
-    /// as a stream, the time since the response is left out.
+    /// Returns the start time of the call. Once the response has arrived, returns `now` minus the
+    /// call's latency, so that the time spent reading a stream does not add to the call's age.
     pub(super) fn began(&self, now: u64) -> u64 {
         self.took
             .map_or(self.started, |took| now.saturating_sub(took.get()))

@@ -114,8 +114,8 @@ enum State {
     Experimenting(Experiment),
     /// The limit keeps the service's queue short, and grows slowly.
     Limiting,
-    /// A lower limit did not reduce the latency, so the latency in this variant is accepted for
-    /// now. The limit grows slowly.
+    /// A lower limit did not reduce the latency, or the calls in flight are already at or below the
+    /// minimum limit. So the latency in this variant is accepted for now. The limit grows slowly.
     Accepting(f64),
 }
 

@@ -155,7 +155,8 @@ pub(super) struct Reading {
     /// The time that tasks ran after the last call of the scheduler's previous round, unless the
     /// thread was idle since.
     pub(super) carried_over: Duration,
-    /// The expected CPU time of the calls that were admitted in the scheduler's current round.
+    /// The time for which the calls admitted in the scheduler's current round are expected to keep
+    /// the thread busy.
     pub(super) admitted: Duration,
 }
 

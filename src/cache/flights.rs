@@ -4,7 +4,7 @@
 //! 1. A second fetch for a key and variant starts only if the latest is older than `abandon_after`.
 //! 2. A fetch stores its result only while it is in the list `Table::listed`. An invalidation
 //!    removes the fetches of its key from the list, so they store nothing, and later calls do not
-//!    join them. A fetch that stores removes the older ones too.
+//!    join them. A fetch that succeeds removes the older ones too.
 //! 3. A fetch leaves the list before its waiters wake.
 //! 4. Calls join only under the lock. So a fetch without waiters can end without losing one.
 
@@ -207,8 +207,8 @@ impl<T: Clone> Subscription<T> {
 
 impl<K: Hash + Eq, T> Ticket<K, T> {
     /// Ends the fetch, and sends `outcome` to its waiters. Calls `store`, unless the key was
-    /// invalidated or a newer fetch has stored its result. `store` returns false if the fetch
-    /// failed.
+    /// invalidated or a newer fetch of the same key and variant has succeeded. `store` returns
+    /// false if the fetch failed.
     pub(super) fn finish(
         self,
         outcome: T,

@@ -198,8 +198,8 @@ where
         let (entries, most) = (u64::from(config.entries), u64::from(u32::MAX - 1));
         let entry_weight = most.checked_div(entries.saturating_add(1));
         let entry_weight = entry_weight.unwrap_or(1).clamp(1, MAX_ENTRY_WEIGHT);
-        // The extra weight is too small for another result. It leaves space for the index items of
-        // a few results.
+        // The limit is a little above the weight of `entries` results: too little for another
+        // result, but enough for the index items of a few results.
         let weight_max = (entries.saturating_mul(entry_weight))
             .saturating_add(entry_weight.saturating_sub(1))
             .min(most);

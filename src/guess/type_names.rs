@@ -85,8 +85,8 @@ mod tests {
 
     #[test]
     fn error_layer_elsewhere_is_ignored() {
-        // The error layer is inside a handler's own client. A type of another crate stands for the
-        // handler.
+        // A handler may hold a client that has its own error layer. That layer does not wrap the
+        // handler, so it is ignored. `Cell` represents a handler type from another crate.
         type Handler<C> = std::cell::Cell<C>;
         assert!(!is_above_error_layer::<Handler<Wrapped>>());
         assert!(!is_above_error_layer::<Ours<Handler<Wrapped>>>());

@@ -240,8 +240,8 @@ mod tests {
     /// Stored records outlive an upgrade of this crate. If the hash changed, every key would run
     /// once more.
     ///
-    /// The expected values were computed separately: SHA-256 of the padded name, the hash of the
-    /// client's key, and 1 with the scope.
+    /// The expected values were computed separately. Each is the SHA-256 of the padded name and the
+    /// hash of the client's key, followed by the byte 1 and the scope if there is a scope.
     #[test]
     fn store_key_hash_is_stable() {
         let hex = |key: StoreKey| -> String {

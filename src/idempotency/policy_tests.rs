@@ -260,7 +260,7 @@ fn i7_rejected_claims_do_not_prolong_the_retention() {
 }
 
 #[test]
-fn i8_finish_of_a_forgotten_key_is_stored() {
+fn i8_finish_stores_the_result_of_an_absent_key() {
     let now = time::now();
     let mut entry = Entry::default();
     assert_eq!(

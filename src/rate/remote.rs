@@ -237,7 +237,8 @@ impl SharedCall {
         local
     }
 
-    /// Waits for a late response, and records where it differs from the decision of the share.
+    /// Waits for a late response from the store. If it differs from the local decision to admit or
+    /// reject the call, corrects the recorded usage.
     async fn await_late_response(self, mut request: Request, has_passed: bool) {
         // After the grace period, the share has replaced the store, and the call counts as charged.
         let ends = time::after(

@@ -105,7 +105,7 @@ fn slow_calls_are_a_problem_for_15_minutes() {
 }
 
 #[test]
-fn recovery_from_fast_failures_is_not_slow() {
+fn fast_failures_do_not_lower_the_latency_baseline() {
     let mut simulation = Simulation::default();
     simulation.simulate_slots(10, &[(50, None, 300)]);
     simulation.simulate_slots(100, &[(50, FAILS, 1)]);

@@ -100,7 +100,7 @@ where
         Poll::Pending
     }
 
-    /// See [`poll_response`](Self::poll_answer).
+    /// Waits for the next response from any acceptor. See [`poll_response`](Self::poll_response).
     pub(super) async fn next_response(&mut self) -> (AcceptorId, Result<LeaseResponse, Cause>) {
         poll_fn(|cx| self.poll_response(cx)).await
     }
