@@ -13,9 +13,6 @@ pub(crate) struct GeneratedKey {
     key: [u8; Self::LENGTH],
     /// Shared by all clones of the request.
     was_sent: Arc<Toggle>,
-    /// True if this clone was the first to be sent. It is stored, so that an inner breaker gets the
-    /// same result.
-    is_first: bool,
 }
 
 impl GeneratedKey {
@@ -26,7 +23,6 @@ impl GeneratedKey {
         Self {
             key,
             was_sent: Arc::new(Toggle::new(false)),
-            is_first: false,
         }
     }
 
@@ -34,10 +30,10 @@ impl GeneratedKey {
         key == self.key
     }
 
-    /// Records that the request is sent. Returns false if a clone of it was sent before.
-    pub(crate) fn send(&mut self) -> bool {
-        self.is_first |= !self.was_sent.is_on();
+    /// Records that the request is sent. Returns false if it or a clone of it was sent before.
+    pub(crate) fn send(&self) -> bool {
+        let is_first = !self.was_sent.is_on();
         self.was_sent.turn(true);
-        self.is_first
+        is_first
     }
 }

@@ -94,6 +94,30 @@ async fn old_keys_behind_a_key_layer_do_not_open_the_circuit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn clone_from_inside_the_breaker_has_an_old_key() {
+    let bank = bank(
+        StatusCode::SERVICE_UNAVAILABLE,
+        Duration::ZERO..Duration::MAX,
+    );
+    let stack = || {
+        let stack = Stack::client("bank").idempotency_keys();
+        stack.breaker(textbook()).build().unwrap()
+    };
+    let client = stack().service(bank.clone());
+    for _ in 0..10 {
+        let (journal, sent) = std::sync::mpsc::channel();
+        let transport = bank.clone().map_request(move |request: Request<String>| {
+            journal.send(request.clone()).unwrap();
+            request
+        });
+        let first = Request::post("/").body(String::new()).unwrap();
+        stack().service(transport).oneshot(first).await.unwrap();
+        let resent = client.clone().oneshot(sent.try_recv().unwrap()).await;
+        assert_eq!(resent.unwrap().status(), 409);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn batch_slows_down_while_an_overload_blocks_its_keys() {
     for status in [
         StatusCode::TOO_MANY_REQUESTS,
