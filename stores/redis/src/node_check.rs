@@ -152,6 +152,8 @@ impl Check {
 
     /// Forces the client to reconnect. It has no method for this, but it replaces all connections
     /// when a request names an unknown node. It opens no connection to that name.
+    ///
+    /// From `redis` 1.8.6, the client only rejects that request.
     async fn reconnect(&self) {
         let unknown = SingleNodeRoutingInfo::ByAddress {
             host: String::new(),
