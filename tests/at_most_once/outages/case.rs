@@ -135,8 +135,14 @@ impl Case {
         ];
         let mut digits = usize::try_from(seed * 61 % PROXY_COMBINATIONS).unwrap();
         let (keys, layers) = pick(&mut digits, clients);
+        let caller = match (pick(&mut digits, [Live, Worker, Batch, Handler]), layers) {
+            // Batch mode is a part of the retry layer. Without it, a half-open circuit rejects
+            // the concurrent calls of a batch.
+            (Batch, Layers::WithoutRetry) => Live,
+            (caller, _) => caller,
+        };
         Self {
-            caller: pick(&mut digits, [Live, Worker, Batch, Handler]),
+            caller,
             fault: pick(&mut digits, [Fault::Unavailable, Fault::Internal]),
             protocol: pick(&mut digits, [Protocol::Http, Protocol::Grpc]),
             breaker: pick(&mut digits, [Breaker::Default, Breaker::Textbook]),
