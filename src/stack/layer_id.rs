@@ -1,4 +1,4 @@
-//! The ids by which settings refer to the layers of a stack.
+//! The ids that settings use for the layers of a stack.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -134,7 +134,7 @@ impl ResultPolicy {
     }
 }
 
-/// What an HTTP or gRPC status shows about the handler's work.
+/// The meaning of an HTTP or gRPC status for the handler's work.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum StatusClass {
     /// The request is complete, whether it was granted or not.

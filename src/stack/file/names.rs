@@ -3,7 +3,7 @@
 /// The longest name, in bytes, that is compared with others.
 const MAX_NAME_BYTES: usize = 128;
 
-/// Returns the known name of which `typed` is probably a misspelling.
+/// Returns the known name that the user probably meant by `typed`.
 pub(super) fn nearest<'a>(typed: &str, known: &[&'a str]) -> Option<&'a str> {
     nearest_within(
         typed.chars().count().div_ceil(3),
