@@ -439,7 +439,7 @@ step_debezium() {
     [ -x "$environment/bin/python" ] || python3 -m venv "$environment"
     "$environment/bin/python" -m pip install --quiet --disable-pip-version-check \
         -r stores/postgres/tests/debezium/requirements.txt
-    MAINSTAY_STORES=required MAINSTAY_DEBEZIUM=$(realpath "$environment")/bin/python \
+    MAINSTAY_DEBEZIUM=$(realpath "$environment")/bin/python \
         tested cargo test "${others[@]}" --test debezium -- --include-ignored --nocapture
 }
 

@@ -26,10 +26,9 @@ struct World {
 }
 
 impl World {
-    /// Returns `None` if a server is not installed.
-    async fn start() -> Option<Self> {
-        let program = program("nats-server", &["/usr/sbin"])?;
-        let database = postgres(&[]).await?;
+    async fn start() -> Self {
+        let program = program("nats-server", &["/usr/sbin"]);
+        let database = postgres(&[]).await;
         let folder = tempfile::tempdir().unwrap();
         let port = free_port();
         let command = Command::new(program)
@@ -50,7 +49,7 @@ impl World {
         world
             .until("the consumer has subscribed", has_subscribed)
             .await;
-        Some(world)
+        world
     }
 
     fn database_url(&self) -> String {
@@ -161,9 +160,7 @@ async fn booked(database: &Client) -> i64 {
 #[tokio::test]
 async fn killed_consumer_books_each_payment_once() {
     const PAYMENTS: i64 = 1000;
-    let Some(mut world) = World::start().await else {
-        return;
-    };
+    let mut world = World::start().await;
     let database = world.connect().await;
     assert!(world.stop_consumer(Signal::TERM).success());
     // Half of the duplicates arrive while their payment runs, and the others after all payments.
@@ -214,9 +211,7 @@ async fn killed_consumer_books_each_payment_once() {
 
 #[tokio::test]
 async fn invalid_messages_are_set_aside_and_open_no_circuit() {
-    let Some(world) = World::start().await else {
-        return;
-    };
+    let world = World::start().await;
     let sent = world
         .command()
         .args(["produce", "first", "acme", "500"])
@@ -252,9 +247,7 @@ async fn invalid_messages_are_set_aside_and_open_no_circuit() {
 
 #[tokio::test]
 async fn payments_wait_for_a_database_that_is_down() {
-    let Some(mut world) = World::start().await else {
-        return;
-    };
+    let mut world = World::start().await;
     world.database.server.kill();
     for number in 0..20 {
         world

@@ -34,8 +34,8 @@ struct Counter {
 }
 
 impl Counter {
-    async fn start() -> Option<Self> {
-        let engine = postgres(&["shared_preload_libraries=pg_stat_statements"]).await?;
+    async fn start() -> Self {
+        let engine = postgres(&["shared_preload_libraries=pg_stat_statements"]).await;
         let url = format!("postgres://postgres@{}", engine.server.address());
         let admin = loop {
             if let Ok((admin, connection)) = tokio_postgres::connect(&url, NoTls).await {
@@ -50,7 +50,7 @@ impl Counter {
         ] {
             admin.batch_execute(sql).await.unwrap();
         }
-        Some(Self { engine, admin })
+        Self { engine, admin }
     }
 
     fn address(&self) -> SocketAddr {
@@ -72,9 +72,7 @@ impl Counter {
 }
 
 async fn one_order<B: Books>() {
-    let Some(counter) = Counter::start().await else {
-        return;
-    };
+    let counter = Counter::start().await;
     let pool = B::pool_for(counter.address(), "shop").unwrap();
     let shop = Shop::open(pool).await.unwrap();
     let mut tries = Vec::new();
@@ -107,9 +105,7 @@ async fn order_takes_60_statements_and_14_commits_with_deadpool() {
 #[tokio::test]
 async fn busy_pool_halves_the_statements_and_commits_of_an_order() {
     const CUSTOMERS: u8 = 60;
-    let Some(counter) = Counter::start().await else {
-        return;
-    };
+    let counter = Counter::start().await;
     let pool = sqlx::PgPool::pool_for(counter.address(), "shop").unwrap();
     let shop = Shop::open(pool).await.unwrap();
     let mut tries = Vec::new();
@@ -138,9 +134,7 @@ async fn busy_pool_halves_the_statements_and_commits_of_an_order() {
 /// The replica has a runner and a relay, and waits for a lease that another one holds.
 #[tokio::test]
 async fn idle_replica_sends_20_statements_a_second() {
-    let Some(counter) = Counter::start().await else {
-        return;
-    };
+    let counter = Counter::start().await;
     let pool = sqlx::PgPool::pool_for(counter.address(), "shop").unwrap();
     let shop = Shop::open(pool).await.unwrap();
     let lease = |database: &Database<_>| PostgresLease::new(database, "sales").unwrap();

@@ -23,9 +23,7 @@ const BATCH: usize = 128;
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let Some(etcd) = program("etcd", &[]) else {
-        return Ok(());
-    };
+    let etcd = program("etcd", &[]);
     let folder = tempfile::tempdir()?;
     let (port, peer) = (free_port(), free_port());
     let command = Command::new(etcd).args([

@@ -10,9 +10,7 @@ use support::{connect, lease};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_with_a_wrong_clock_takes_nothing_over() {
-    let Some(member) = support::start().await else {
-        return;
-    };
+    let member = support::start().await;
     let address = member.address();
     let mut held = lease(&connect([address]).await, "clocks", 1);
     held.acquire(None).await.unwrap();

@@ -90,9 +90,7 @@ async fn fail(member: &mut Member, is_killed: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn election_continues_without_the_leader_of_the_cluster() {
-    let Some(mut members) = cluster(3).await else {
-        return;
-    };
+    let mut members = cluster(3).await;
     let client = connect(members.iter().map(Member::address)).await;
     let silence = Arc::new(Mutex::new(Silence {
         last: Stopwatch::start(),
@@ -134,9 +132,7 @@ async fn election_continues_without_the_leader_of_the_cluster() {
 /// The worst case for a takeover: the new leader of the cluster starts the ttl again.
 #[tokio::test(flavor = "multi_thread")]
 async fn lease_ends_although_the_leader_of_the_cluster_died_too() {
-    let Some(mut members) = cluster(3).await else {
-        return;
-    };
+    let mut members = cluster(3).await;
     let client = connect(members.iter().map(Member::address)).await;
     let mut holder = lease(&client, "both", 1);
     let old = holder.acquire(None).await.unwrap();

@@ -28,7 +28,7 @@ async fn lease_meets_the_contract_with_short_leases() {
 }
 
 async fn meets_the_contract(ttl: Duration) {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let mut client = connect([etcd.address()]).await;
     check(leases(&client, ttl)).await.unwrap();
     let left = client.leases().await.unwrap();
@@ -36,7 +36,7 @@ async fn meets_the_contract(ttl: Duration) {
 }
 
 async fn ends_without_renewal(ttl: Duration) {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let client = connect([etcd.address()]).await;
     check_expiry(leases(&client, ttl)).await.unwrap();
 }

@@ -49,7 +49,7 @@ async fn every_node_runs_its_job_in_turn() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     recorder.install().unwrap();
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let client = connect([etcd.address()]).await;
     let running = Arc::new(AtomicUsize::new(0));
     let mut nodes = JoinSet::new();
@@ -105,7 +105,7 @@ fn readme_has_the_tested_code() {
 
 #[tokio::test]
 async fn first_program_runs_its_job_on_one_replica_of_three() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let outputs = [(); 3].map(|()| NamedTempFile::new().unwrap());
     let _replicas = outputs.each_ref().map(|output| {
         Command::new("setpriv")
@@ -129,7 +129,7 @@ async fn first_program_runs_its_job_on_one_replica_of_three() {
 
 #[tokio::test]
 async fn failed_release_is_logged_as_a_warning() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let log = NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt().with_writer(Mutex::new(log.reopen().unwrap()));
     subscriber.init();

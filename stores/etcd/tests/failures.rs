@@ -15,7 +15,7 @@ use support::{Member, TTL, cluster_with, connect, eventually, lease, leases, sta
 
 #[tokio::test]
 async fn every_operation_ends_while_the_server_hangs() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let client = connect([etcd.address()]).await;
     let (mut holder, mut other) = (lease(&client, "a", 1), lease(&client, "a", 2));
     let grant = holder.acquire(None).await.unwrap();
@@ -43,9 +43,7 @@ async fn every_operation_ends_while_the_server_hangs() {
 
 #[tokio::test]
 async fn term_survives_a_restart_of_the_server() {
-    let Some(mut etcd) = start().await else {
-        return;
-    };
+    let mut etcd = start().await;
     let client = connect([etcd.address()]).await;
     let mut holder = EtcdLease::new("a", client, EtcdConfig::default()).unwrap();
     let grant = holder.acquire(None).await.unwrap();
@@ -58,7 +56,7 @@ async fn term_survives_a_restart_of_the_server() {
 
 #[tokio::test]
 async fn deleted_key_ends_the_term() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let mut client = connect([etcd.address()]).await;
     let mut holder = lease(&client, "a", 1);
     holder.acquire(None).await.unwrap();
@@ -83,14 +81,14 @@ async fn deleted_key_ends_the_term() {
 /// As after a restore from a backup: the new server starts with small revisions.
 #[tokio::test]
 async fn token_grows_although_etcd_lost_its_revisions() {
-    let Some(old) = start().await else { return };
+    let old = start().await;
     let mut client = connect([old.address()]).await;
     for _ in 0..50 {
         client.put("other", "", None).await.unwrap();
     }
     let mut holder = lease(&client, "a", 1);
     let token = holder.acquire(None).await.unwrap().token;
-    let Some(new) = start().await else { return };
+    let new = start().await;
     client
         .add_endpoint(new.address().to_string())
         .await
@@ -122,9 +120,7 @@ async fn add_users(etcd: &Member) {
 #[tokio::test(flavor = "multi_thread")]
 #[expect(clippy::large_futures, reason = "a test may use stack")]
 async fn user_with_access_to_the_prefix_can_lead() {
-    let Some(mut etcd) = start().await else {
-        return;
-    };
+    let mut etcd = start().await;
     add_users(&etcd).await;
     let options = ConnectOptions::new()
         .with_user("billing", "secret")
@@ -154,9 +150,7 @@ async fn every_request_survives_a_change_of_the_users() {
         "--auth-token=jwt,sign-method=HS256,priv-key={},ttl=8h",
         key.display()
     );
-    let Some(members) = cluster_with(1, &[&tokens, "--bcrypt-cost=4"]).await else {
-        return;
-    };
+    let members = cluster_with(1, &[&tokens, "--bcrypt-cost=4"]).await;
     let etcd = &members[0];
     add_users(etcd).await;
     let mut users = 0;
@@ -190,9 +184,7 @@ async fn every_request_survives_a_change_of_the_users() {
 /// The election logs this chain.
 #[tokio::test]
 async fn error_chain_shows_that_the_server_is_full() {
-    let Some(members) = cluster_with(1, &["--quota-backend-bytes=500000"]).await else {
-        return;
-    };
+    let members = cluster_with(1, &["--quota-backend-bytes=500000"]).await;
     let mut client = connect([members[0].address()]).await;
     while client.put("other", vec![0; 200_000], None).await.is_ok() {}
     eventually(async || {

@@ -26,9 +26,7 @@ async fn candidate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn late_write_of_an_old_leader_never_lands() {
-    let Some(mut etcd) = start().await else {
-        return;
-    };
+    let mut etcd = start().await;
     let address = etcd.address();
     let environment = vec![("ETCD", address.to_string())];
     let candidates = Candidates::start(3, "candidate", environment);
@@ -95,9 +93,7 @@ async fn compete(mut lease: EtcdLease, last: Arc<Mutex<Option<LastTerm>>>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_client_holds_the_lease_under_faults() {
-    let Some(mut etcd) = start().await else {
-        return;
-    };
+    let mut etcd = start().await;
     let proxy = Proxy::new(etcd.address()).await;
     let last = Arc::new(Mutex::new(None::<LastTerm>));
     let mut clients = JoinSet::new();
@@ -133,7 +129,7 @@ impl Clock for SlowClock {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn holder_with_a_slow_clock_stops_first() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let client = connect([etcd.address()]).await;
     // Both need exactly the largest whole number of seconds below the rounding.
     for ttl in [1_636, 2_454].map(Duration::from_millis) {

@@ -21,7 +21,7 @@ fn is_stale<T>(result: Result<T, FenceError>, token: FencingToken) -> bool {
 
 #[tokio::test]
 async fn only_the_present_term_can_write() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let client = connect([etcd.address()]).await;
     let (mut first, mut second) = (lease(&client, "a", 1), lease(&client, "a", 2));
     // One process has the lease, the other one only the token.
@@ -61,7 +61,7 @@ async fn only_the_present_term_can_write() {
 
 #[tokio::test]
 async fn transaction_keeps_its_own_conditions() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let client = connect([etcd.address()]).await;
     let mut lease = lease(&client, "a", 1);
     let token = lease.acquire(None).await.unwrap().token;
@@ -78,9 +78,7 @@ async fn transaction_keeps_its_own_conditions() {
 
 #[tokio::test]
 async fn observer_follows_the_leader_through_a_restart() {
-    let Some(mut etcd) = start().await else {
-        return;
-    };
+    let mut etcd = start().await;
     let client = connect([etcd.address()]).await;
     let mut observer = Observer::new("a", client.clone(), config()).unwrap();
     assert_eq!(observer.changed().await, None);
@@ -102,7 +100,7 @@ async fn observer_follows_the_leader_through_a_restart() {
 
 #[tokio::test]
 async fn response_has_the_revision_of_the_write() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let mut client = connect([etcd.address()]).await;
     let mut holder = lease(&client, "a", 1);
     let (token, fence) = (holder.acquire(None).await.unwrap().token, holder.fence());

@@ -139,9 +139,7 @@ impl Process {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_put_turns_a_switch_in_three_processes() {
-    let (Some(etcd), Some(etcdctl)) = (start().await, program("etcdctl", &[])) else {
-        return;
-    };
+    let (etcd, etcdctl) = (start().await, program("etcdctl", &[]));
     let proxy = Proxy::new(etcd.address()).await;
     let mut fleet = [etcd.address(), etcd.address(), proxy.address()].map(Process::start);
     for process in &mut fleet {
@@ -211,7 +209,7 @@ async fn long_outage_gets_few_attempts_without_a_long_gap() {
 /// Pings are late too, so the connection is replaced again and again.
 #[tokio::test]
 async fn changes_apply_while_each_reply_is_late() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     put(&etcd, ON).await;
     let route = Route::new(etcd.address(), Distance::default()).await;
     let shop = Shop::new();
@@ -224,7 +222,7 @@ async fn changes_apply_while_each_reply_is_late() {
 
 #[tokio::test]
 async fn invalid_value_is_reported_once_and_changes_nothing() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let (recorder, events) = (DebuggingRecorder::new(), Events::capture());
     let _recorder = metrics::set_default_local_recorder(&recorder);
     // A line break at the end may come and go, unlike in a watched file.
@@ -265,7 +263,7 @@ async fn invalid_value_is_reported_once_and_changes_nothing() {
 
 #[tokio::test]
 async fn key_overrides_files_and_reaches_later_stacks() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     put(&etcd, OFF).await;
     let registry = Registry::new();
     let _watch = watch(&registry, &[etcd.address()], None).await;
@@ -284,7 +282,7 @@ async fn key_overrides_files_and_reaches_later_stacks() {
 
 #[tokio::test]
 async fn rejected_value_applies_when_its_stack_is_built() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let (registry, events) = (Registry::new(), Events::capture());
     let _similar = Stack::client("offer").registry(&registry).build().unwrap();
     put(&etcd, OFF).await;
@@ -295,7 +293,7 @@ async fn rejected_value_applies_when_its_stack_is_built() {
 
 #[tokio::test]
 async fn error_names_the_key_if_a_later_stack_rejects_its_value() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let (registry, events) = (Registry::new(), Events::capture());
     put(&etcd, "mail.timeout = '5s'").await;
     let _watch = watch(&registry, &[etcd.address()], None).await;
@@ -308,9 +306,7 @@ async fn error_names_the_key_if_a_later_stack_rejects_its_value() {
 
 #[tokio::test]
 async fn process_starts_without_etcd_and_catches_up() {
-    let Some(mut etcd) = start().await else {
-        return;
-    };
+    let mut etcd = start().await;
     put(&etcd, OFF).await;
     // The server writes its log in the background.
     sleep(SECOND / 2).await;
@@ -327,7 +323,7 @@ async fn process_starts_without_etcd_and_catches_up() {
 
 #[tokio::test]
 async fn silent_connection_is_replaced_after_a_compaction() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     put(&etcd, ON).await;
     let (shop, proxy) = (Shop::new(), Proxy::new(etcd.address()).await);
     let _watch = shop.watch(proxy.address()).await;
@@ -353,9 +349,7 @@ async fn silent_connection_is_replaced_after_a_compaction() {
 /// As after a restore from a backup.
 #[tokio::test]
 async fn value_with_a_lower_revision_applies() {
-    let (Some(old), Some(new)) = (start().await, start().await) else {
-        return;
-    };
+    let (old, new) = (start().await, start().await);
     for _ in 0..20 {
         put(&old, ON).await;
     }
@@ -371,9 +365,7 @@ async fn value_with_a_lower_revision_applies() {
 
 #[tokio::test]
 async fn lagging_member_without_a_leader_restores_no_old_value() {
-    let Some(members) = cluster(3).await else {
-        return;
-    };
+    let members = cluster(3).await;
     let (shop, events) = (Shop::new(), Events::capture());
     let addresses: Vec<_> = members.iter().map(Member::address).collect();
     put(&members[0], ON).await;
@@ -422,9 +414,7 @@ async fn user_starts_without_etcd_and_outlives_its_token() {
     std::fs::write(&key, "a key for this test only").unwrap();
     let key = key.display();
     let tokens = format!("--auth-token=jwt,sign-method=HS256,priv-key={key},ttl=3s");
-    let Some(members) = cluster_with(1, &[&tokens, "--bcrypt-cost=4"]).await else {
-        return;
-    };
+    let members = cluster_with(1, &[&tokens, "--bcrypt-cost=4"]).await;
     let (etcd, events) = (&members[0], Events::capture());
     put(etcd, OFF).await;
     let mut root = Box::pin(add_users(etcd)).await;
@@ -446,7 +436,7 @@ async fn user_starts_without_etcd_and_outlives_its_token() {
 
 #[tokio::test]
 async fn dropped_watch_leaves_its_settings_and_no_task() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let tasks = || {
         tokio::runtime::Handle::current()
             .metrics()

@@ -14,7 +14,7 @@ const V1: &str = include_str!("fixtures/v1.txt");
 
 #[tokio::test]
 async fn values_of_the_first_release_are_read() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let mut client = connect([etcd.address()]).await;
     for line in V1.lines() {
         let (key, value) = line.split_once(' ').unwrap();
@@ -39,7 +39,7 @@ async fn values_of_the_first_release_are_read() {
 
 #[tokio::test]
 async fn value_of_a_later_version_blocks_the_lock() {
-    let Some(etcd) = start().await else { return };
+    let etcd = start().await;
     let mut client = connect([etcd.address()]).await;
     client.put("mainstay/lock/new", "v2", None).await.unwrap();
     let mut waiting = lease(&client, "new", 1);

@@ -43,8 +43,8 @@ async fn root(etcd: &Engine) -> Client {
 }
 
 /// Starts a server with users, and with a log that is longer than that of a restored server.
-async fn server() -> Option<Engine> {
-    let etcd = etcd_with(1, &["--bcrypt-cost=4"]).await?.remove(0);
+async fn server() -> Engine {
+    let etcd = etcd_with(1, &["--bcrypt-cost=4"]).await.remove(0);
     let mut client = connect([etcd.server.address()]).await;
     for _ in 0..200 {
         eventually(async || client.put(KEY, "offers.switch.on = true", None).await).await;
@@ -60,7 +60,7 @@ async fn server() -> Option<Engine> {
         .await
         .unwrap();
     client.auth_enable().await.unwrap();
-    Some(etcd)
+    etcd
 }
 
 /// Replaces the data of the server by a backup of it.
@@ -71,7 +71,7 @@ async fn restore(etcd: &mut Engine) {
         etcd.folder.path().join("backup"),
         etcd.folder.path().join("data"),
     );
-    let etcdctl = program("etcdctl", &["/usr/local/bin"]).expect("it comes with etcd");
+    let etcdctl = program("etcdctl", &["/usr/local/bin"]);
     let endpoints = format!("--endpoints={}", etcd.server.address());
     Command::new(&etcdctl)
         .args([&endpoints, "--user=root:secret", "snapshot", "save"])
@@ -119,9 +119,7 @@ impl Fault {
 }
 
 async fn recovers(fault: Fault) {
-    let Some(mut etcd) = Box::pin(server()).await else {
-        return;
-    };
+    let mut etcd = Box::pin(server()).await;
     let proxy = Proxy::new(etcd.server.address()).await;
     proxy.delay(SECOND / 20);
     let endpoints = [proxy.address().to_string()];

@@ -25,40 +25,35 @@ async fn run(program: &'static str, url: String) {
 
 #[tokio::test]
 async fn leader_worker_on_postgres() {
-    if let Some(engine) = postgres(&[]).await {
-        let address = engine.server.address();
-        run(
-            LEADER_WORKER,
-            format!("postgres://postgres@{address}/postgres"),
-        )
-        .await;
-    }
+    let engine = postgres(&[]).await;
+    let address = engine.server.address();
+    run(
+        LEADER_WORKER,
+        format!("postgres://postgres@{address}/postgres"),
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn leader_worker_on_redis() {
-    if let Some(engine) = redis(&[]).await {
-        run(
-            LEADER_WORKER,
-            format!("redis://{}/", engine.server.address()),
-        )
-        .await;
-    }
+    let engine = redis(&[]).await;
+    run(
+        LEADER_WORKER,
+        format!("redis://{}/", engine.server.address()),
+    )
+    .await;
 }
 
 #[tokio::test]
 async fn leader_worker_on_etcd() {
-    if let Some(cluster) = etcd(1).await {
-        let address = cluster[0].server.address();
-        run(LEADER_WORKER, format!("etcd://{address}")).await;
-    }
+    let cluster = etcd(1).await;
+    let address = cluster[0].server.address();
+    run(LEADER_WORKER, format!("etcd://{address}")).await;
 }
 
 #[tokio::test]
 async fn read_replicas_on_postgres() {
-    let Some(primary) = postgres(&[]).await else {
-        return;
-    };
+    let primary = postgres(&[]).await;
     // Without the table, the delayed replica would pass its reads to the primary.
     let url = format!("postgres://postgres@{}/postgres", primary.server.address());
     let (client, connection) = loop {
@@ -85,8 +80,7 @@ async fn read_replicas_on_postgres() {
 
 #[tokio::test]
 async fn choreography_on_postgres() {
-    if let Some(engine) = postgres(&[]).await {
-        let url = format!("postgres://postgres@{}/postgres", engine.server.address());
-        run(env!("CARGO_BIN_EXE_choreography"), url).await;
-    }
+    let engine = postgres(&[]).await;
+    let url = format!("postgres://postgres@{}/postgres", engine.server.address());
+    run(env!("CARGO_BIN_EXE_choreography"), url).await;
 }

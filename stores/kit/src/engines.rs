@@ -27,15 +27,15 @@ pub(crate) const POSTGRES: &[&str] = &[
 ];
 
 /// Starts PostgreSQL with the user `postgres`, and with settings such as `deadlock_timeout=1s`.
-/// Returns `None` if it is not installed. It accepts connections shortly after its port is open.
+/// It accepts connections shortly after its port is open.
 ///
 /// All these servers of one process have the same system identifier, because they start from a copy
 /// of one cluster. A copy takes a tenth of the time of `initdb`.
-pub async fn postgres(settings: &[&str]) -> Option<Engine> {
+pub async fn postgres(settings: &[&str]) -> Engine {
     // It is kept in memory, because nothing would remove a file at the end of the process.
     static ARCHIVE: OnceLock<Vec<u8>> = OnceLock::new();
 
-    let initdb = initdb()?;
+    let initdb = initdb();
     let archive = ARCHIVE.get_or_init(|| {
         let template = create_cluster(initdb);
         tar("--create", template.path());
@@ -48,13 +48,13 @@ pub async fn postgres(settings: &[&str]) -> Option<Engine> {
 }
 
 /// Like [`postgres`], but the server has a system identifier of its own.
-pub async fn distinct_postgres(settings: &[&str]) -> Option<Engine> {
-    postgres_in(create_cluster(initdb()?), settings).await
+pub async fn distinct_postgres(settings: &[&str]) -> Engine {
+    postgres_in(create_cluster(initdb()), settings).await
 }
 
-fn initdb() -> Option<Command> {
+fn initdb() -> Command {
     let options = "--no-sync --auth=trust --username=postgres --encoding=UTF8 --locale=C";
-    Some(Command::new(program("initdb", POSTGRES)?).args(options.split(' ')))
+    Command::new(program("initdb", POSTGRES)).args(options.split(' '))
 }
 
 /// Copies between `data` and `data.tar` in `folder`, and keeps the owners of the files.
@@ -82,8 +82,8 @@ pub(crate) fn create_cluster(create: Command) -> TempDir {
 }
 
 /// Starts PostgreSQL with the subfolder `data` of `folder`.
-pub(crate) async fn postgres_in(folder: TempDir, settings: &[&str]) -> Option<Engine> {
-    let postgres = program("postgres", POSTGRES)?;
+pub(crate) async fn postgres_in(folder: TempDir, settings: &[&str]) -> Engine {
+    let postgres = program("postgres", POSTGRES);
     let data = folder.path().join("data").into_os_string();
     let port = free_port();
     let always = [
@@ -101,13 +101,12 @@ pub(crate) async fn postgres_in(folder: TempDir, settings: &[&str]) -> Option<En
         .args(["-D".into(), data])
         .args(settings.flat_map(|setting| ["-c", setting]))
         .not_as_root("postgres");
-    Some(Engine::start(command, port, folder).await)
+    Engine::start(command, port, folder).await
 }
 
-/// Starts Redis so that it loses no confirmed write when it crashes. Returns `None` if it is not
-/// installed.
-pub async fn redis(settings: &[&str]) -> Option<Engine> {
-    let program = program("redis-server", &[])?;
+/// Starts Redis so that it loses no confirmed write when it crashes.
+pub async fn redis(settings: &[&str]) -> Engine {
+    let program = program("redis-server", &[]);
     let folder = tempfile::tempdir().expect("a temporary folder");
     let port = free_port();
     let command = Command::new(program)
@@ -116,13 +115,12 @@ pub async fn redis(settings: &[&str]) -> Option<Engine> {
         .args(["--save", "", "--dir"])
         .args([folder.path()])
         .args(settings);
-    Some(Engine::start(command, port, folder).await)
+    Engine::start(command, port, folder).await
 }
 
-/// Starts a Sentinel that watches the Redis server at `port` under the name `keys`. Returns `None`
-/// if Redis is not installed.
-pub async fn sentinel(port: u16) -> Option<Engine> {
-    let program = program("redis-server", &[])?;
+/// Starts a Sentinel that watches the Redis server at `port` under the name `keys`.
+pub async fn sentinel(port: u16) -> Engine {
+    let program = program("redis-server", &[]);
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (file, own_port) = (folder.path().join("sentinel.conf"), free_port());
     let settings = format!(
@@ -131,18 +129,17 @@ pub async fn sentinel(port: u16) -> Option<Engine> {
     );
     fs::write(&file, settings).expect("the folder can be written");
     let command = Command::new(program).args([file]).args(["--sentinel"]);
-    Some(Engine::start(command, own_port, folder).await)
+    Engine::start(command, own_port, folder).await
 }
 
-/// Starts a cluster of etcd. Returns `None` if it is not installed. It has a leader shortly after
-/// its ports are open.
-pub async fn etcd(members: usize) -> Option<Vec<Engine>> {
+/// Starts a cluster of etcd. It has a leader shortly after its ports are open.
+pub async fn etcd(members: usize) -> Vec<Engine> {
     etcd_with(members, &[]).await
 }
 
 /// Starts a cluster of etcd with more arguments, such as `--quota-backend-bytes=1000000`.
-pub async fn etcd_with(members: usize, more: &[&str]) -> Option<Vec<Engine>> {
-    let program = program("etcd", &["/usr/local/bin"])?;
+pub async fn etcd_with(members: usize, more: &[&str]) -> Vec<Engine> {
+    let program = program("etcd", &["/usr/local/bin"]);
     let url = |port| format!("http://127.0.0.1:{port}");
     let ports: Vec<_> = (0..members).map(|_| (free_port(), free_port())).collect();
     let peers = ports.iter().enumerate();
@@ -166,7 +163,7 @@ pub async fn etcd_with(members: usize, more: &[&str]) -> Option<Vec<Engine>> {
         let command = command.args(["--unsafe-no-fsync"]).args(more);
         cluster.push(Engine::start(command, *client, folder).await);
     }
-    Some(cluster)
+    cluster
 }
 
 impl Engine {

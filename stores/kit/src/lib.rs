@@ -1,8 +1,8 @@
 //! Tests stores with real servers: starts a server, disturbs it and its connections, and checks
 //! that no key is won twice and that no late write lands.
 //!
-//! A test that needs a program calls [`program`]. If the program is not installed, the test prints
-//! so and passes, unless `MAINSTAY_STORES=required` is set.
+//! A test that needs a program calls [`program`]. If the program is not installed, the test fails.
+//! Rust cannot mark a running test as ignored, and a test that has not run must not pass.
 
 #![expect(clippy::missing_panics_doc, reason = "a failed check of a test panics")]
 

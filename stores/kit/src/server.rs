@@ -17,18 +17,14 @@ use tokio::time::{Instant, sleep};
 /// How long a server may take to start.
 const START: Duration = Duration::from_secs(30);
 
-/// Returns the path of a program, from `PATH` or from one of the `folders`.
-pub fn program(name: &str, folders: &[&str]) -> Option<PathBuf> {
+/// Returns the path of a program, from `PATH` or from one of the `folders`. Panics if it is not
+/// installed.
+pub fn program(name: &str, folders: &[&str]) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = folders.iter().map(PathBuf::from);
     let mut places = std::env::split_paths(&path).chain(folders);
     let found = places.find_map(|folder| Some(folder.join(name)).filter(|path| path.is_file()));
-    if found.is_none() {
-        let is_required = std::env::var_os("MAINSTAY_STORES").is_some_and(|set| set == "required");
-        assert!(!is_required, "{name} is not installed");
-        eprintln!("SKIPPED: {name} is not installed");
-    }
-    found
+    found.unwrap_or_else(|| panic!("this test needs {name}, which is not installed"))
 }
 
 /// Returns the number of rounds of a long test: `MAINSTAY_ROUNDS` if it is set, or ten times the

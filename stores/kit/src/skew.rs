@@ -8,9 +8,7 @@ use crate::program;
 /// that is an hour fast, and with one that is an hour slow. The process gets the server's address
 /// as `ADDRESS`.
 pub fn with_wrong_clocks(test: &str, address: std::net::SocketAddr) {
-    let Some(faketime) = program("faketime", &[]) else {
-        return;
-    };
+    let faketime = program("faketime", &[]);
     let binary = std::env::current_exe().expect("the path of this test");
     for offset in ["+1h", "-1h"] {
         let output = Command::new(&faketime)

@@ -23,7 +23,6 @@ impl Engine {
         // The default of 5 s would delay each change of the primary.
         let settings = [&["wal_retrieve_retry_interval=50ms"], settings].concat();
         let replica = postgres_in(create_cluster(backup), &settings).await;
-        let replica = replica.expect("PostgreSQL is installed");
         replica.until_ready().await;
         replica
     }
@@ -74,5 +73,5 @@ impl Engine {
 }
 
 fn tool(name: &str) -> Command {
-    Command::new(program(name, POSTGRES).expect("PostgreSQL is installed"))
+    Command::new(program(name, POSTGRES))
 }

@@ -12,9 +12,7 @@ use support::{Postgres, pool};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_with_a_wrong_clock_takes_nothing_over() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = postgres.database().await;
     let store = PostgresStore::new(&database);
     let claimed = store.claim(&claim_to_one_key()).await.unwrap();
@@ -32,9 +30,7 @@ async fn client_with_a_wrong_clock_takes_nothing_over() {
 
 #[tokio::test]
 async fn renewal_of_zero_ends_the_lease() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let store = PostgresStore::new(&postgres.database().await);
     let (claim, duplicate) = (claim_to_one_key(), claim_to_one_key());
     store.claim(&claim).await.unwrap();

@@ -46,12 +46,8 @@ async fn contract_with_short_leases_holds_at_each_isolation_level() {
 
 /// pgbouncer gives each transaction any of its few connections, without prepared statements.
 async fn behind_a_pooler(length: Leases) {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
-    let Some(pooler) = Pooler::start(&postgres).await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
+    let pooler = Pooler::start(&postgres).await;
     let database = migrated(pooler.server.address(), 64, length).await;
     // At the same time, because the cases mostly wait.
     tokio::join!(
@@ -61,7 +57,7 @@ async fn behind_a_pooler(length: Leases) {
 }
 
 async fn check_sqlx(postgres: &Postgres, length: Leases) {
-    let pooler = Pooler::start(postgres).await.unwrap();
+    let pooler = Pooler::start(postgres).await;
     let url = format!("postgres://postgres@{}/postgres", pooler.server.address());
     // PgBouncer rejects this parameter unless its settings ignore it.
     let options = url.parse::<PgConnectOptions>().unwrap();
@@ -92,12 +88,8 @@ async fn check_sqlx(postgres: &Postgres, length: Leases) {
 /// Users may make their transactions serializable by default. Statements then fail more often.
 async fn at_each_isolation_level(length: Leases) {
     let settings = ["default_transaction_isolation=serializable"];
-    let Some(strict) = Postgres::start_with(&settings).await else {
-        return;
-    };
-    let Some(usual) = Postgres::start().await else {
-        return;
-    };
+    let strict = Postgres::start_with(&settings).await;
+    let usual = Postgres::start().await;
     let serializable = migrated(strict.server.address(), 16, length).await;
     let read_committed = migrated(usual.server.address(), 16, length).await;
     // At the same time, because the cases mostly wait.

@@ -46,9 +46,7 @@ fn median(mut times: Vec<Duration>) -> Duration {
 #[ignore = "a measurement"]
 async fn claim_and_finish_cost_little_more_than_the_bare_client() {
     for commit in ["synchronous_commit=on", "synchronous_commit=off"] {
-        let Some(postgres) = Postgres::start_with(&["fsync=on", commit]).await else {
-            return;
-        };
+        let postgres = Postgres::start_with(&["fsync=on", commit]).await;
         let database = postgres.database().await;
         let stores = [database.clone(), database.prepared()];
         let stores = stores.map(|database| PostgresStore::new(&database));
@@ -109,9 +107,7 @@ async fn claim_and_finish_cost_little_more_than_the_bare_client() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement"]
 async fn throughput_does_not_depend_on_the_number_of_keys() {
-    let Some(postgres) = Postgres::start_with(&["fsync=on"]).await else {
-        return;
-    };
+    let postgres = Postgres::start_with(&["fsync=on"]).await;
     let store = PostgresStore::new(&postgres.database().await);
     let client = postgres.pool().get().await.unwrap();
     let mut stored = 0;

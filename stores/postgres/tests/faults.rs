@@ -33,9 +33,7 @@ fn record() -> Stored {
 /// 64 clients and 2000 keys with `MAINSTAY_ROUNDS=2000`.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_key_is_won_once_under_faults() {
-    let Some(mut postgres) = Postgres::start().await else {
-        return;
-    };
+    let mut postgres = Postgres::start().await;
     postgres.database().await;
     let keys = rounds(40);
     let proxy = Proxy::new(postgres.server.address()).await;
@@ -65,9 +63,7 @@ async fn each_key_is_won_once_under_faults() {
 
 #[tokio::test]
 async fn hanging_server_ends_each_operation_in_time() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = postgres.database().await;
     let limit = Duration::from_millis(300);
     let store = PostgresStore::new(&database.time_limit(limit));
@@ -94,9 +90,7 @@ async fn hanging_server_ends_each_operation_in_time() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelled_operations_keep_their_connections() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let pool = pool(postgres.server.address(), 2);
     let database = Database::new(pool.clone());
     database.migrate().await.unwrap();
@@ -118,9 +112,7 @@ async fn cancelled_operations_keep_their_connections() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_does_not_wait_for_a_transaction_that_finishes() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let store = PostgresStore::new(&postgres.database().await);
     let mut client = postgres.pool().get().await.unwrap();
     let first = claim();
@@ -162,9 +154,7 @@ async fn duplicate_does_not_wait_for_a_transaction_that_finishes() {
 /// The release waits for the transaction, and then finds the key finished.
 #[tokio::test(flavor = "multi_thread")]
 async fn release_does_not_free_a_key_whose_commit_is_under_way() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let store = PostgresStore::new(&postgres.database().await);
     let mut client = postgres.pool().get().await.unwrap();
     let claim = claim();
@@ -183,9 +173,7 @@ async fn release_does_not_free_a_key_whose_commit_is_under_way() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_keys_are_removed_in_batches() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let store = PostgresStore::new(&postgres.database().await);
     let client = postgres.pool().get().await.unwrap();
     let fill = "INSERT INTO mainstay.idempotency (key, fingerprint, attempt, expires_at)

@@ -39,9 +39,7 @@ async fn claim(store: &PostgresStore, key: u8, on_lapse: OnLeaseExpired) -> Clai
 
 #[tokio::test]
 async fn keys_of_the_first_release_are_read() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let store = PostgresStore::new(&first_release(&postgres).await);
     let claim = async |key, on_lapse| claim(&store, key, on_lapse).await;
     let (wait, take) = (OnLeaseExpired::Indeterminate, OnLeaseExpired::TakeOver);
@@ -70,9 +68,7 @@ async fn keys_of_the_first_release_are_read() {
 
 #[tokio::test]
 async fn tokens_continue_from_the_first_release() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = first_release(&postgres).await;
     for name in ["released", "lapsed"] {
         let mut lease = PostgresLease::new(&database, name).unwrap();
@@ -89,9 +85,7 @@ async fn tokens_continue_from_the_first_release() {
 /// The migrations of a release never change, so they create its tables and functions.
 #[tokio::test]
 async fn rows_and_calls_of_schema_version_2_work() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let sample = include_str!("formats/release-fa59e563.sql");
     let client = postgres.pool().get().await.unwrap();
     for statements in [

@@ -23,9 +23,7 @@ fn lease(database: &Database, name: &str) -> PostgresLease {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transaction_of_an_old_term_is_rejected() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = postgres.database().await;
     let (mut first, mut second) = (lease(&database, "a"), lease(&database, "a"));
     let fence = first.fence();
@@ -51,9 +49,7 @@ async fn transaction_of_an_old_term_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fenced_transaction_delays_terms_but_not_renewals() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = postgres.database().await;
     let (mut first, mut second) = (lease(&database, "a"), lease(&database, "a"));
     let fence = first.fence();
@@ -84,9 +80,7 @@ async fn fenced_transaction_delays_terms_but_not_renewals() {
 /// The time limit of the fence does not outlast the transaction, nor exceed a lower one.
 #[tokio::test]
 async fn fence_limits_only_its_transaction() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = postgres.database().await;
     let mut lease = lease(&database, "a");
     let token = lease.acquire(None).await.unwrap().token;
@@ -113,9 +107,7 @@ async fn fence_limits_only_its_transaction() {
 
 #[tokio::test]
 async fn tokens_are_exhausted_at_the_largest_bigint() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = postgres.database().await;
     let mut lease = lease(&database, "a");
     let token = |number| FencingToken::from_number(number).unwrap();
@@ -130,9 +122,7 @@ async fn tokens_are_exhausted_at_the_largest_bigint() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn released_lease_is_taken_over_soon() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = postgres.database().await;
     // The poll interval is derived from the ttl. With a long one, the bound leaves 6 s to spare.
     let ttl = if is_thorough() { TTL } else { 40 * TTL };
@@ -156,9 +146,7 @@ async fn released_lease_is_taken_over_soon() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_write_of_an_older_term_lands() {
-    let Some(mut postgres) = Postgres::start().await else {
-        return;
-    };
+    let mut postgres = Postgres::start().await;
     postgres.database().await;
     let client = postgres.pool().get().await.unwrap();
     let table = "CREATE TABLE writes (id bigserial PRIMARY KEY, token bigint NOT NULL)";

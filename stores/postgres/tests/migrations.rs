@@ -8,9 +8,7 @@ use tokio::task::JoinSet;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_migrate_at_the_same_time() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let mut replicas = JoinSet::new();
     for replica in 0..24 {
         // Two sets of tables in one schema, and one in another.
@@ -30,9 +28,7 @@ async fn replicas_migrate_at_the_same_time() {
 
 #[tokio::test]
 async fn repeated_migration_needs_no_right_to_create() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = postgres.database().await;
     let admin = postgres.pool().get().await.unwrap();
     let insert = "INSERT INTO mainstay.leases VALUES ('kept', 7, NULL, 1, now())";

@@ -137,9 +137,7 @@ async fn charges(postgres: &Postgres) -> impl AsyncFn() -> i64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn charge_is_replayed_after_a_crash_past_its_commit() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let charges = charges(&postgres).await;
     crash(&postgres, End::AfterCommit).await;
     assert_eq!(charges().await, 1);
@@ -154,9 +152,7 @@ async fn charge_is_replayed_after_a_crash_past_its_commit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn charge_runs_again_after_a_crash_before_its_commit() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let charges = charges(&postgres).await;
     crash(&postgres, End::BeforeCommit).await;
 

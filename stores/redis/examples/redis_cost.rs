@@ -24,9 +24,7 @@ const RESULT: &[u8] = &[b'x'; 256];
 
 #[tokio::main]
 async fn main() -> Result {
-    let Some(program) = program("redis-server", &[]) else {
-        return Ok(());
-    };
+    let program = program("redis-server", &[]);
     let folder = tempfile::tempdir()?;
     let mut servers = Vec::new();
     for name in ["small", "large"] {

@@ -12,9 +12,7 @@ use support::connect;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_with_a_wrong_clock_takes_nothing_over() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let address = redis.server.address();
     let connection = connect(address).await;
     let store = RedisStore::new(connection.clone(), RedisConfig::default());

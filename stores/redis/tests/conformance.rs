@@ -15,9 +15,7 @@ use support::connect;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn store_meets_its_contract() {
-    let Some(redis) = redis(&["--appendfsync", "no"]).await else {
-        return;
-    };
+    let redis = redis(&["--appendfsync", "no"]).await;
     let connection = connect(redis.server.address()).await;
     let store = RedisStore::new(connection.clone(), RedisConfig::default());
     let passed = check_with_ageing(store, Hashes(connection)).await;
@@ -26,9 +24,7 @@ async fn store_meets_its_contract() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn store_meets_its_contract_with_short_leases() {
-    let Some(redis) = redis(&["--appendfsync", "no"]).await else {
-        return;
-    };
+    let redis = redis(&["--appendfsync", "no"]).await;
     let connection = connect(redis.server.address()).await;
     let store = RedisStore::new(connection, RedisConfig::default());
     let passed = check(store, Duration::from_millis(100)).await;
@@ -46,9 +42,7 @@ async fn lease_meets_its_contract_with_short_leases() {
 }
 
 async fn check_leases(ttl: Duration) {
-    let Some(redis) = redis(&["--appendfsync", "no"]).await else {
-        return;
-    };
+    let redis = redis(&["--appendfsync", "no"]).await;
     let connection = connect(redis.server.address()).await;
     let timing = TimingConfig::default().ttl(ttl);
     let open = |name: &str, node| {

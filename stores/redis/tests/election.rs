@@ -26,9 +26,7 @@ const WRITE: &str = "
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_late_write_lands() {
-    let Some(mut redis) = redis(&[]).await else {
-        return;
-    };
+    let mut redis = redis(&[]).await;
     let address = redis.server.address();
     let candidates = Candidates::start(3, "candidate", vec![("REDIS", address.to_string())]);
     let seed = rand::random();

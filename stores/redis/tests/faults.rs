@@ -19,11 +19,11 @@ type Stores = Vec<Arc<RedisStore<ConnectionManager>>>;
 const CLIENTS: usize = 64;
 
 /// Runs a contest over four connections, and causes faults until it ends.
-async fn under_faults<F>(contest: impl FnOnce(Stores) -> F) -> Option<Won>
+async fn under_faults<F>(contest: impl FnOnce(Stores) -> F) -> Won
 where
     F: Future<Output = Won> + Send + 'static,
 {
-    let mut redis = redis(&[]).await?;
+    let mut redis = redis(&[]).await;
     let proxy = Proxy::new(redis.server.address()).await;
     let mut stores = Vec::new();
     for _ in 0..4 {
@@ -44,7 +44,7 @@ where
     }
     let won = contest.await.expect("the contest ends well");
     println!("{won:?} after {faults} faults in {:?}", began.elapsed());
-    Some(won)
+    won
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,9 +52,8 @@ async fn each_key_is_won_once() {
     let (clients, keys) = (CLIENTS, rounds(100));
     let contest = Contest { clients, keys };
     let contest = |stores: Stores| async move { contest.each_key_is_won_once(&stores).await };
-    if let Some(won) = under_faults(contest).await {
-        assert_eq!(won.takeovers, 0);
-    }
+    let won = under_faults(contest).await;
+    assert_eq!(won.takeovers, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,9 +62,8 @@ async fn takeover_waits_for_the_lease() {
     let contest = Contest { clients, keys };
     let contest =
         |stores: Stores| async move { contest.takeover_waits_for_the_lease(&stores).await };
-    if let Some(won) = under_faults(contest).await {
-        assert!(won.takeovers > 0);
-    }
+    let won = under_faults(contest).await;
+    assert!(won.takeovers > 0);
 }
 
 /// The claim may take effect late, and its key is then free for the same owner only.
@@ -74,9 +72,7 @@ async fn server_that_hangs_causes_an_error_in_time() {
     use mainstay::coordination::LeaseStore as _;
     use mainstay_redis::RedisLease;
 
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let connection = connect(redis.server.address()).await;
     let mut lease = RedisLease::new("hangs", connection, RedisConfig::default()).unwrap();
     lease.acquire(None).await.unwrap();

@@ -165,9 +165,7 @@ const FAULTS: [Fault; 4] = [
 #[tokio::test]
 async fn single_server_recovers_from_each_fault() {
     let run = async |fault: Fault| {
-        let Some(mut server) = redis(&["--appendonly", "no"]).await else {
-            return;
-        };
+        let mut server = redis(&["--appendonly", "no"]).await;
         let way = Way::to(&server).await;
         let connection = RedisConnection::open(url(way.proxy.address())).await;
         let name = format!("one server, {fault:?}");
@@ -179,10 +177,10 @@ async fn single_server_recovers_from_each_fault() {
 
 #[tokio::test]
 async fn failover_is_followed_through_a_silent_sentinel() {
-    let Some(old) = redis(&[]).await else { return };
+    let old = redis(&[]).await;
     let port = old.server.address().port();
     let new = replica_of(port).await;
-    let watcher = sentinel(port).await.unwrap();
+    let watcher = sentinel(port).await;
     let replicas = async || tell(&watcher, "SENTINEL replicas keys").await;
     eventually(async || replicas().await.contains("\"ok\"")).await;
     let way = Way::to(&watcher).await;
@@ -208,14 +206,14 @@ struct Cluster {
 
 impl Cluster {
     /// The cluster replaces no primary by itself, so a test decides when that happens.
-    async fn start() -> Option<Self> {
+    async fn start() -> Self {
         let settings = "--cluster-enabled yes --appendonly no --repl-ping-replica-period 1 \
             --cluster-node-timeout 5000 --cluster-replica-no-failover yes \
             --cluster-require-full-coverage no";
         let settings: Vec<_> = settings.split(' ').collect();
         let (mut nodes, mut ways) = (Vec::<Engine>::new(), Vec::new());
         for (epoch, slots) in (1..).zip([0..5461, 5461..10923, 10923..16384, 0..0]) {
-            let node = redis(&settings).await?;
+            let node = redis(&settings).await;
             let slots: Vec<_> = slots.map(|slot| slot.to_string()).collect();
             tell(&node, &format!("CLUSTER ADDSLOTS {}", slots.join(" "))).await;
             tell(&node, &format!("CLUSTER SET-CONFIG-EPOCH {epoch}")).await;
@@ -233,7 +231,7 @@ impl Cluster {
             let has_slots = async || tell(node, "CLUSTER INFO").await.contains("slots_ok:16384");
             eventually(has_slots).await;
         }
-        Some(Self { nodes, ways })
+        Self { nodes, ways }
     }
 
     /// Connects through the first `listed` nodes.
@@ -261,9 +259,7 @@ impl Cluster {
 #[tokio::test]
 async fn cluster_recovers_from_each_fault() {
     let run = async |fault: Option<Fault>| {
-        let Some(mut cluster) = Cluster::start().await else {
-            return;
-        };
+        let mut cluster = Cluster::start().await;
         let connection = cluster.connect(3, None).await;
         if let Some(fault) = fault {
             let hit = fault.hit(&mut cluster.nodes[1], &cluster.ways[1]);
@@ -280,9 +276,7 @@ async fn cluster_recovers_from_each_fault() {
 #[tokio::test]
 async fn cluster_follows_the_failover_of_a_silent_primary() {
     let run = async |listed, limit| {
-        let Some(cluster) = Cluster::start().await else {
-            return;
-        };
+        let cluster = Cluster::start().await;
         let connection = cluster.connect(listed, limit).await;
         let fault = async {
             let logins = async || {
@@ -311,9 +305,7 @@ async fn cluster_follows_the_failover_of_a_silent_primary() {
 
 #[tokio::test]
 async fn lease_sends_few_retries_to_a_server_that_fails() {
-    let Some(server) = redis(&[]).await else {
-        return;
-    };
+    let server = redis(&[]).await;
     let connection = support::connect(server.server.address()).await;
     let mut lease = RedisLease::new("a", connection, RedisConfig::default()).unwrap();
     tell(&server, "ACL SETUSER default -evalsha").await;

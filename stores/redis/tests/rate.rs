@@ -48,9 +48,7 @@ async fn charge<const N: usize>(
 
 #[tokio::test]
 async fn usage_stored_by_an_earlier_release_is_kept() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let mut connection = connect(redis.server.address()).await;
     let sample = redis::Script::new(include_str!("formats/release-fa59e563.lua"));
     sample.invoke_async::<_, ()>(&mut connection).await.unwrap();
@@ -67,9 +65,7 @@ async fn usage_stored_by_an_earlier_release_is_kept() {
 /// With the user of the page.
 #[tokio::test]
 async fn call_is_charged_to_all_limits_or_none() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let address = redis.server.address();
     let mut admin = connect(address).await;
     let mut page = include_str!("../README.md").lines();
@@ -114,9 +110,7 @@ async fn call_is_charged_to_all_limits_or_none() {
 
 #[tokio::test]
 async fn limit_fills_after_the_servers_clock_went_back() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let mut connection = connect(redis.server.address()).await;
     // Written in the year 2100, with 50 ms to go.
     let mut write = redis::cmd("HSET");
@@ -174,9 +168,7 @@ async fn pass(replica: &Replica) -> u32 {
 
 #[tokio::test]
 async fn used_units_survive_a_rolling_change() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let old = replica(&redis, Rate::per_day(100), HOUR).await;
     old.clone().oneshot(60).await.unwrap();
     // A process without the limit of a day does not shorten the life of the key.
@@ -200,9 +192,7 @@ async fn used_units_survive_a_rolling_change() {
 
 #[tokio::test]
 async fn higher_limit_with_a_smaller_burst_keeps_the_units_left() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     // A process reports its known use less the timeout. A minute is far less than one unit.
     let old = replica(&redis, Rate::per_day(100), HOUR / 60).await;
     old.clone().oneshot(93).await.unwrap();
@@ -213,9 +203,7 @@ async fn higher_limit_with_a_smaller_burst_keeps_the_units_left() {
 
 #[tokio::test]
 async fn calls_during_a_stall_are_charged_once() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let stalled = replica(&redis, Rate::per_day(1_000), Duration::from_secs(1)).await;
     let other = replica(&redis, Rate::per_day(1_000), HOUR).await;
     // Loads the script.
@@ -233,9 +221,7 @@ async fn calls_during_a_stall_are_charged_once() {
 
 #[tokio::test]
 async fn late_reply_neither_rejects_nor_overcharges() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let other = replica(&redis, Rate::per_day(100), HOUR).await;
     // Loads the script.
     other.clone().oneshot(1).await.unwrap();
@@ -254,9 +240,7 @@ async fn late_reply_neither_rejects_nor_overcharges() {
 
 #[tokio::test]
 async fn lazy_connection_starts_while_the_server_is_down() {
-    let Some(mut redis) = redis(&[]).await else {
-        return;
-    };
+    let mut redis = redis(&[]).await;
     redis.server.kill();
     let connection = RedisConnection::lazy(format!("redis://{}/2", redis.server.address()));
     let store = store(connection.unwrap());
@@ -392,9 +376,7 @@ async fn load(server: &mut Engine, events: impl AsyncFnOnce(&mut Engine)) -> f64
 #[tokio::test]
 async fn three_processes_admit_the_limit_through_a_restart() {
     // The server loses its data when it is killed.
-    let Some(mut redis) = redis(&["--appendonly", "no"]).await else {
-        return;
-    };
+    let mut redis = redis(&["--appendonly", "no"]).await;
     let time = Duration::from_secs(rounds(2).try_into().unwrap());
     let steady = load(&mut redis, async |_| sleep(time * 2).await).await;
     println!("steady: {steady:.4} of the limit");

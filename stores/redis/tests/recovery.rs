@@ -26,7 +26,7 @@ async fn serves(store: &RedisStore<impl Connection>) {
 /// The old primary keeps its connections open.
 #[tokio::test]
 async fn stores_leave_a_primary_that_became_a_replica() {
-    let Some(old) = redis(&[]).await else { return };
+    let old = redis(&[]).await;
     let new = replica_of(old.server.address().port()).await;
     let name = Proxy::new(old.server.address()).await;
     let url = format!("redis://{}/", name.address());
@@ -46,9 +46,7 @@ async fn stores_leave_a_primary_that_became_a_replica() {
 #[tokio::test]
 async fn stores_log_in_when_their_user_is_back() {
     const USER: &str = "ACL SETUSER billing on >password ~* +@all";
-    let Some(mut server) = redis(&[]).await else {
-        return;
-    };
+    let mut server = redis(&[]).await;
     let url = format!("redis://billing:password@{}/", server.server.address());
     RedisConnection::open(&*url).await.unwrap_err();
     tell(&server, USER).await;
@@ -72,9 +70,7 @@ async fn stores_log_in_when_their_user_is_back() {
 
 #[tokio::test]
 async fn changed_password_is_read_for_the_next_login() {
-    let Some(server) = redis(&[]).await else {
-        return;
-    };
+    let server = redis(&[]).await;
     tell(&server, "ACL SETUSER billing on >first ~* +@all").await;
     let password = Arc::new(Mutex::new("first"));
     let (current, address) = (Arc::clone(&password), server.server.address());
@@ -100,9 +96,9 @@ async fn changed_password_is_read_for_the_next_login() {
 async fn watched(primary: &Engine) -> (RedisConnection, [Engine; 3]) {
     let port = primary.server.address().port();
     let replica = replica_of(port).await;
-    let mut down = sentinel(port).await.unwrap();
+    let mut down = sentinel(port).await;
     down.server.kill();
-    let watcher = sentinel(port).await.unwrap();
+    let watcher = sentinel(port).await;
     let knows_replica = async || {
         tell(&watcher, "SENTINEL replicas keys")
             .await
@@ -124,8 +120,8 @@ async fn offset(server: &Engine) -> u64 {
 }
 
 /// Claims keys through a `SENTINEL FAILOVER`. Returns the number of confirmed claims that are lost.
-async fn planned_failover(pauses: bool) -> Option<usize> {
-    let old = redis(&[]).await?;
+async fn planned_failover(pauses: bool) -> usize {
+    let old = redis(&[]).await;
     let (connection, [watcher, new, _down]) = watched(&old).await;
     // Sentinel cannot demote the old primary, so no error of that server ends the test.
     tell(&old, "ACL SETUSER default -slaveof -replicaof").await;
@@ -154,7 +150,7 @@ async fn planned_failover(pauses: bool) -> Option<usize> {
         lost += usize::from(!store.purge(&claim.key).await.unwrap());
     }
     println!("{lost} of {} claims are lost", confirmed.len());
-    Some(lost)
+    lost
 }
 
 /// A slow process may notice the failover late, so this test allows a loss.
@@ -165,13 +161,11 @@ async fn store_leaves_a_primary_that_still_accepts_writes() {
 
 #[tokio::test]
 async fn planned_failover_after_a_pause_loses_nothing() {
-    assert!(matches!(planned_failover(true).await, None | Some(0)));
+    assert_eq!(planned_failover(true).await, 0);
 }
 
 async fn follows_sentinel(fail: impl FnOnce(&mut Engine)) {
-    let Some(mut old) = redis(&[]).await else {
-        return;
-    };
+    let mut old = redis(&[]).await;
     let (connection, _servers) = watched(&old).await;
     let before = claim();
     let confirmed = confirming(connection.clone()).await;
@@ -197,9 +191,7 @@ async fn store_follows_sentinel_from_a_primary_that_hangs() {
 /// The pause is long enough for the connection to be replaced.
 #[tokio::test]
 async fn request_waits_as_long_as_its_caller() {
-    let Some(server) = redis(&[]).await else {
-        return;
-    };
+    let server = redis(&[]).await;
     let url = format!("redis://{}/", server.server.address());
     let own = store(RedisConnection::open(url).await.unwrap());
     let manager = store(connect(server.server.address()).await);

@@ -33,9 +33,7 @@ async fn promote(replica: &Engine) -> ConnectionManager {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failover_loses_claims_that_the_replica_missed() {
-    let Some(mut primary) = redis(&[]).await else {
-        return;
-    };
+    let mut primary = redis(&[]).await;
     let proxy = Proxy::new(primary.server.address()).await;
     let replica = replica_of(proxy.address().port()).await;
     let before = store(connect(primary.server.address()).await, 0);
@@ -68,8 +66,8 @@ async fn failover_loses_claims_that_the_replica_missed() {
 
 /// Ends the machine of the primary while clients claim keys. Its data needs 5 ms to the replica.
 /// Returns the numbers of granted and of lost claims.
-async fn lost_claims(replicas: u32) -> Option<(usize, usize)> {
-    let mut primary = redis(&[]).await?;
+async fn lost_claims(replicas: u32) -> (usize, usize) {
+    let mut primary = redis(&[]).await;
     let proxy = Proxy::new(primary.server.address()).await;
     let replica = replica_of(proxy.address().port()).await;
     proxy.delay(Duration::from_millis(5));
@@ -100,7 +98,7 @@ async fn lost_claims(replicas: u32) -> Option<(usize, usize)> {
     for claim in &granted {
         lost += usize::from(store.renew(claim).await.unwrap() == Fenced::Gone);
     }
-    Some((granted.len(), lost))
+    (granted.len(), lost)
 }
 
 /// `MAINSTAY_ROUNDS` sets the number of failovers.
@@ -110,9 +108,7 @@ async fn confirmed_claims_survive_a_failover() {
     for replicas in [0, 1] {
         let (mut granted, mut lost) = (0, 0);
         for _ in 0..rounds {
-            let Some(found) = lost_claims(replicas).await else {
-                return;
-            };
+            let found = lost_claims(replicas).await;
             (granted, lost) = (granted + found.0, lost + found.1);
         }
         println!(
@@ -138,14 +134,10 @@ async fn cluster_grants_each_key_once() {
     let settings = ["--cluster-enabled", "yes", "--cluster-node-timeout", "2000"];
     let mut nodes = Vec::new();
     for _ in 0..3 {
-        let Some(node) = redis(&settings).await else {
-            return;
-        };
+        let node = redis(&settings).await;
         nodes.push(node);
     }
-    let Some(client) = program("redis-cli", &[]) else {
-        return;
-    };
+    let client = program("redis-cli", &[]);
     let addresses = nodes.iter().map(|node| node.server.address().to_string());
     let addresses: Vec<_> = addresses.collect();
     Command::new(client)
@@ -212,9 +204,7 @@ async fn claim_at_once(store: &RedisStore<impl Connection>) {
 
 #[tokio::test]
 async fn one_wait_confirms_many_writes() {
-    let Some(primary) = redis(&["--appendonly", "no"]).await else {
-        return;
-    };
+    let primary = redis(&["--appendonly", "no"]).await;
     let proxy = Proxy::new(primary.server.address()).await;
     let _replica = replica_of(proxy.address().port()).await;
     proxy.delay(Duration::from_millis(5));
@@ -228,9 +218,7 @@ async fn one_wait_confirms_many_writes() {
 
 #[tokio::test]
 async fn cancelled_writes_are_not_sent() {
-    let Some(primary) = redis(&["--appendonly", "no"]).await else {
-        return;
-    };
+    let primary = redis(&["--appendonly", "no"]).await;
     let store = store(connect(primary.server.address()).await, 1);
     // No replica confirms this claim, so it keeps the others waiting.
     let first = claim();
@@ -267,11 +255,11 @@ async fn cancelled_writes_are_not_sent() {
 }
 
 /// Starts a cluster of two primaries with a replica each: the nodes 0 and 1, then their replicas.
-async fn replicated_cluster() -> Option<Vec<Engine>> {
+async fn replicated_cluster() -> Vec<Engine> {
     let mut nodes = Vec::new();
     for _ in 0..4 {
         let settings = ["--cluster-enabled", "yes", "--appendonly", "no"];
-        nodes.push(redis(&settings).await?);
+        nodes.push(redis(&settings).await);
     }
     for (node, slots) in nodes.iter().zip([0..8192, 8192..16384]) {
         let slots: Vec<_> = slots.map(|slot| slot.to_string()).collect();
@@ -299,15 +287,13 @@ async fn replicated_cluster() -> Option<Vec<Engine>> {
         })
         .await;
     }
-    Some(nodes)
+    nodes
 }
 
 /// With the user of the page.
 #[tokio::test]
 async fn cluster_confirms_the_writes_of_each_node_together() {
-    let Some(nodes) = replicated_cluster().await else {
-        return;
-    };
+    let nodes = replicated_cluster().await;
     let page = include_str!("../README.md").lines();
     for rule in page.filter(|line| line.starts_with("ACL ")) {
         for node in &nodes {

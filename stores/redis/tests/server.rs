@@ -43,9 +43,7 @@ fn lease(name: &str, connection: &ConnectionManager) -> RedisLease<ConnectionMan
 
 #[tokio::test]
 async fn values_of_the_first_release_are_read() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let mut connection = connect(redis.server.address()).await;
     let mut write = redis::cmd("EVAL");
     write.arg(include_str!("formats/first_release.lua")).arg(0);
@@ -82,9 +80,7 @@ async fn values_of_the_first_release_are_read() {
 
 #[tokio::test]
 async fn written_values_match_the_first_release() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let mut connection = connect(redis.server.address()).await;
     let store = store(&connection);
     let mut fields = async |key: &[u8]| -> BTreeMap<String, Vec<u8>> {
@@ -120,9 +116,7 @@ async fn written_values_match_the_first_release() {
 
 #[tokio::test]
 async fn value_of_a_newer_version_is_an_error() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let mut connection = connect(redis.server.address()).await;
     let key = [b"mainstay:key:".as_slice(), &[1; 32]].concat();
     for key in [key.as_slice(), b"mainstay:lease:new"] {
@@ -148,9 +142,7 @@ async fn value_of_a_newer_version_is_an_error() {
 
 #[tokio::test]
 async fn largest_token_ends_the_terms() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let connection = connect(redis.server.address()).await;
     let largest = i64::MAX.unsigned_abs();
     let mut lease = lease("tokens", &connection);
@@ -171,9 +163,7 @@ async fn largest_token_ends_the_terms() {
 
 #[tokio::test]
 async fn scripts_are_sent_again_after_a_flush() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let mut connection = connect(redis.server.address()).await;
     let (store, claim) = (store(&connection), claim(1, 1));
     for _ in 0..2 {
@@ -192,9 +182,7 @@ async fn scripts_are_sent_again_after_a_flush() {
 #[tokio::test]
 async fn newer_protocol_gives_the_same_responses() {
     let evicts = ["--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"];
-    let Some(redis) = redis(&evicts).await else {
-        return;
-    };
+    let redis = redis(&evicts).await;
     let server = format!("redis://{}/?protocol=resp3", redis.server.address());
     let connection = mainstay_redis::connect(server).await.unwrap();
     let (store, claim) = (store(&connection), claim(1, 1));
@@ -213,9 +201,7 @@ async fn newer_protocol_gives_the_same_responses() {
 
 #[tokio::test]
 async fn full_server_keeps_claims_and_leases() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let mut connection = connect(redis.server.address()).await;
     let store = store(&connection);
     assert_eq!(store.eviction_policy().await.unwrap(), None);
@@ -252,8 +238,8 @@ impl Write for Log {
 }
 
 /// Claims a key, and returns the gauge and the events that follow.
-async fn warnings(settings: &[&str]) -> Option<(f64, String)> {
-    let redis = redis(settings).await?;
+async fn warnings(settings: &[&str]) -> (f64, String) {
+    let redis = redis(settings).await;
     let recorder = DebuggingRecorder::new();
     let metrics = recorder.snapshotter();
     let _recorder = metrics::set_default_local_recorder(&recorder);
@@ -286,19 +272,17 @@ async fn warnings(settings: &[&str]) -> Option<(f64, String)> {
     });
     let gauge = gauge.await.expect("the store checks the server");
     let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
-    Some((gauge, log))
+    (gauge, log)
 }
 
 #[tokio::test]
 async fn server_that_evicts_keys_causes_a_warning() {
     let evicts = ["--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"];
-    let Some((gauge, log)) = warnings(&evicts).await else {
-        return;
-    };
+    let (gauge, log) = warnings(&evicts).await;
     assert!(gauge > 0.0);
     assert_eq!(log.matches("Redis may evict keys").count(), 1, "{log}");
     assert!(log.contains("volatile-lru"), "{log}");
-    let (gauge, log) = warnings(&[]).await.unwrap();
+    let (gauge, log) = warnings(&[]).await;
     assert!(gauge < 1.0 && log.is_empty(), "{log}");
 }
 
@@ -312,9 +296,7 @@ async fn server_that_hides_its_policy_causes_one_warning() {
         "CONFIG",
         "",
     ];
-    let Some((gauge, log)) = warnings(&hides).await else {
-        return;
-    };
+    let (gauge, log) = warnings(&hides).await;
     assert!(gauge > 0.0, "an unknown policy is not safe");
     assert_eq!(
         log.matches("does not return its maxmemory-policy").count(),
@@ -322,15 +304,13 @@ async fn server_that_hides_its_policy_causes_one_warning() {
         "{log}"
     );
     // Managed servers forbid only `CONFIG`.
-    let (gauge, log) = warnings(&hides[3..]).await.unwrap();
+    let (gauge, log) = warnings(&hides[3..]).await;
     assert!(gauge < 1.0 && log.is_empty(), "{log}");
 }
 
 #[tokio::test]
 async fn permissions_in_the_readme_are_enough() {
-    let Some(redis) = redis(&[]).await else {
-        return;
-    };
+    let redis = redis(&[]).await;
     let address = redis.server.address();
     let page = include_str!("../README.md").lines();
     let mut rule = page.filter_map(|line| line.strip_prefix("ACL "));

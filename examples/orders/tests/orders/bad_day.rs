@@ -64,9 +64,7 @@ async fn bad_day_loses_no_order_and_no_money() {
     let rng = seeded_rng();
     // The burst must not fit into the queue.
     let short_queue = format!("[orders.bulkhead]\nqueue = {}", day.burst / 3);
-    let Some(mut cluster) = start(&rng, &short_queue).await else {
-        return;
-    };
+    let mut cluster = start(&rng, &short_queue).await;
 
     let trails = morning(&mut cluster, day.deployments, Signal::TERM, &rng).await;
     report("deployments", &trails);
@@ -92,9 +90,7 @@ async fn bad_day_loses_no_order_and_no_money() {
 #[tokio::test]
 async fn deployment_without_the_shutdown_repeats_steps() {
     let rng = seeded_rng();
-    let Some(mut cluster) = start(&rng, "").await else {
-        return;
-    };
+    let mut cluster = start(&rng, "").await;
     // By chance, a deployment can stop each replica between two steps.
     for _ in 0..5 {
         let trails = morning(&mut cluster, 1, Signal::USR1, &rng).await;
@@ -113,7 +109,7 @@ fn seeded_rng() -> Rng {
     Rng::seeded(seed)
 }
 
-async fn start(rng: &Rng, settings: &str) -> Option<Cluster> {
+async fn start(rng: &Rng, settings: &str) -> Cluster {
     let setup = Setup {
         seed: rng.bits(),
         settings,

@@ -54,10 +54,9 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Returns `None` if PostgreSQL or nginx is not installed.
-    pub(crate) async fn start(setup: Setup<'_>) -> Option<Self> {
-        let nginx = program("nginx", &["/usr/sbin"])?;
-        let database = postgres(&[]).await?;
+    pub(crate) async fn start(setup: Setup<'_>) -> Self {
+        let nginx = program("nginx", &["/usr/sbin"]);
+        let database = postgres(&[]).await;
         let url = format!("postgres://postgres@{}/postgres", database.server.address());
         let pool = PgPool::connect_lazy(&url).unwrap();
         until("the database is up", async || pool.acquire().await.is_ok()).await;
@@ -102,7 +101,7 @@ impl Cluster {
             folder,
         };
         cluster.execute(BOOKING_ATTEMPTS).await;
-        Some(cluster)
+        cluster
     }
 
     /// Returns a client for nginx.

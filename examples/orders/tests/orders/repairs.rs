@@ -23,18 +23,14 @@ const SAMPLE: &str = concat!(
 
 #[tokio::test]
 async fn operator_repairs_stuck_sagas() {
-    let Some(cluster) = one_replica().await else {
-        return;
-    };
+    let cluster = one_replica().await;
     stuck_booking_can_be_retried_but_not_refunded(&cluster).await;
     stuck_refund_can_be_skipped_or_retried(&cluster).await;
 }
 
 #[tokio::test]
 async fn service_copes_with_old_rows_and_a_failing_database() {
-    let Some(mut cluster) = one_replica().await else {
-        return;
-    };
+    let mut cluster = one_replica().await;
     released_orders_stay_booked_or_are_refunded(&cluster).await;
     start_without_the_database_warns_and_waits(&mut cluster).await;
     second_saga_that_is_given_up_undoes_nothing(&cluster).await;
@@ -47,9 +43,7 @@ async fn orders_end_after_all_connections_go_silent() {
     const WAITING: &str = "SELECT count(*) FROM pg_stat_activity
         WHERE wait_event_type = 'Lock' AND query LIKE 'INSERT INTO orders%'";
     const CONNECTIONS: i64 = 10;
-    let Some(mut cluster) = one_replica().await else {
-        return;
-    };
+    let mut cluster = one_replica().await;
     let route = Route::new(cluster.database.server.address(), Distance::default()).await;
     let url = format!("postgres://postgres@{}/postgres", route.address());
     cluster.replicas[0].set_variable("DATABASE_URL", &url);
@@ -91,7 +85,7 @@ async fn start_does_not_wait_for_a_vacuum(cluster: &mut Cluster) {
     vacuum.commit().await.unwrap();
 }
 
-async fn one_replica() -> Option<Cluster> {
+async fn one_replica() -> Cluster {
     let setup = Setup {
         replicas: 1,
         // The saga still retries, and no time is spent on the waits of the stack.

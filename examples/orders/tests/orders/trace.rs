@@ -68,9 +68,7 @@ async fn order_with_a_retried_payment_is_one_trace() {
         variables: &[("OTEL_EXPORTER_OTLP_ENDPOINT", &url), ("RUST_LOG", "warn")],
         ..Setup::default()
     };
-    let Some(mut cluster) = Cluster::start(setup).await else {
-        return;
-    };
+    let mut cluster = Cluster::start(setup).await;
     cluster.providers.set_mode(Name::Charges, Mode::FailsOnce);
 
     let order = cluster.replicas[0]

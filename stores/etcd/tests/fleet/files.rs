@@ -4,9 +4,7 @@ use super::{OFF, Shop, put, start};
 
 #[tokio::test]
 async fn corrected_file_lets_the_value_apply_that_it_had_blocked() {
-    let Some(etcd) = start().await else {
-        return;
-    };
+    let etcd = start().await;
     let shop = Shop::new();
     let file = std::env::temp_dir().join(format!("mainstay-fleet-{}.toml", std::process::id()));
     let load = |timeout: &str| {

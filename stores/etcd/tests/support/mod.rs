@@ -46,20 +46,20 @@ impl Member {
     }
 }
 
-/// Starts a server. Returns `None` if etcd is not installed.
-pub async fn start() -> Option<Member> {
-    cluster(1).await.map(|mut members| members.remove(0))
+/// Starts a server.
+pub async fn start() -> Member {
+    cluster(1).await.remove(0)
 }
 
 /// Starts a cluster.
-pub async fn cluster(size: usize) -> Option<Vec<Member>> {
+pub async fn cluster(size: usize) -> Vec<Member> {
     cluster_with(size, &[]).await
 }
 
 /// Starts a cluster with more arguments.
-pub async fn cluster_with(size: usize, arguments: &[&str]) -> Option<Vec<Member>> {
+pub async fn cluster_with(size: usize, arguments: &[&str]) -> Vec<Member> {
     let engines = mainstay_store_tests::etcd_with(size, arguments)
-        .await?
+        .await
         .into_iter();
     let member = |Engine { server, folder }| Member {
         server,
@@ -69,7 +69,7 @@ pub async fn cluster_with(size: usize, arguments: &[&str]) -> Option<Vec<Member>
     for member in &members {
         member.is_ready().await;
     }
-    Some(members)
+    members
 }
 
 pub async fn connect(addresses: impl IntoIterator<Item = SocketAddr>) -> Client {

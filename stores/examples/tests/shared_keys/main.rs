@@ -44,18 +44,16 @@ const SERVER: &str = "SHARED_KEYS_SERVER";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn payments_on_postgres() {
-    if let Some(engine) = postgres(&[]).await {
-        let url = format!("postgres://postgres@{}/postgres", engine.server.address());
-        pay(&url).await.unwrap();
-    }
+    let engine = postgres(&[]).await;
+    let url = format!("postgres://postgres@{}/postgres", engine.server.address());
+    pay(&url).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn payments_on_redis() {
-    if let Some(engine) = redis(&[]).await {
-        let url = format!("redis://{}/", engine.server.address());
-        pay(&url).await.unwrap();
-    }
+    let engine = redis(&[]).await;
+    let url = format!("redis://{}/", engine.server.address());
+    pay(&url).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

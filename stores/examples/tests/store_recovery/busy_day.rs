@@ -114,9 +114,7 @@ struct Day<P> {
 
 #[tokio::test]
 async fn busy_pool_starves_no_call_and_mixes_no_tenants() {
-    let Some(primary) = mainstay_store_tests::postgres(&["fsync=off"]).await else {
-        return;
-    };
+    let primary = mainstay_store_tests::postgres(&["fsync=off"]).await;
     let admin = admin(&primary).await;
     let pool = deadpool_postgres::Pool::with_hooks(&url(&primary), 1);
     Database::new(pool).migrate().await.unwrap();

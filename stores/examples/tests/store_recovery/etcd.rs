@@ -18,13 +18,13 @@ const KEY: &str = "mainstay/settings/shop";
 /// The time in which a new setting must apply.
 const APPLYING: Duration = Duration::from_millis(1_400);
 
-pub(crate) async fn run(scenario: &Situation) -> Option<Report> {
+pub(crate) async fn run(scenario: &Situation) -> Report {
     let size = if scenario.fault == Fault::Failover {
         3
     } else {
         1
     };
-    let mut members = etcd_with(size, &["--bcrypt-cost=4"]).await?;
+    let mut members = etcd_with(size, &["--bcrypt-cost=4"]).await;
     // The operator's member. With a failover, it survives.
     let survivor = members[size - 1].server.address();
     let has_password = scenario.has_password;
@@ -70,7 +70,7 @@ pub(crate) async fn run(scenario: &Situation) -> Option<Report> {
         comeback::end(scenario, &mut member.server, &route).await;
         until(async || put(survivor, has_password, "other", "").await.is_ok()).await;
     };
-    Some(set_up.endure(scenario, Box::pin(fault)).await)
+    set_up.endure(scenario, Box::pin(fault)).await
 }
 
 fn election(client: &Client, node: u32) -> LeaderElection {
@@ -134,7 +134,7 @@ async fn restore(member: &mut Engine, peer: &str) {
 }
 
 fn etcdctl() -> Command {
-    Command::new(program("etcdctl", &["/usr/local/bin"]).expect("etcdctl is installed"))
+    Command::new(program("etcdctl", &["/usr/local/bin"]))
 }
 
 /// Writes with a new connection, as `etcdctl put` does.

@@ -22,7 +22,7 @@ fn every_part_comes_back_after_a_fault() {
     comeback::check(SIDE_BY_SIDE, SIDE_BY_SIDE, run);
 }
 
-async fn run(seed: u64) -> Option<(String, Report)> {
+async fn run(seed: u64) -> (String, Report) {
     let Case {
         engine,
         uses,
@@ -35,6 +35,6 @@ async fn run(seed: u64) -> Option<(String, Report)> {
         Engine::Sqlx0_9 => postgres::run::<sqlx_0_9::PgPool>(scenario, uses).await,
         Engine::Redis => redis::run(scenario).await,
         Engine::Etcd => Box::pin(etcd::run(scenario)).await,
-    }?;
-    Some((format!("{engine:?}, {scenario}"), report))
+    };
+    (format!("{engine:?}, {scenario}"), report)
 }

@@ -36,8 +36,8 @@ struct Reader {
     route: Route,
 }
 
-pub(crate) async fn run<P: UserPool>(scenario: &Situation, uses: &[Use]) -> Option<Report> {
-    let mut primary = mainstay_store_tests::postgres(SETTINGS).await?;
+pub(crate) async fn run<P: UserPool>(scenario: &Situation, uses: &[Use]) -> Report {
+    let mut primary = mainstay_store_tests::postgres(SETTINGS).await;
     prepare::<P>(&primary, scenario.has_password).await;
     let route = Route::new(primary.server.address(), scenario.distance).await;
     let mut spare = match scenario.fault {
@@ -96,7 +96,7 @@ pub(crate) async fn run<P: UserPool>(scenario: &Situation, uses: &[Use]) -> Opti
         comeback::end(scenario, &mut primary.server, &route).await;
         admin(spare.as_ref().unwrap_or(&primary)).await;
     };
-    Some(set_up.endure(scenario, fault).await)
+    set_up.endure(scenario, fault).await
 }
 
 fn parts<P: UserPool>(

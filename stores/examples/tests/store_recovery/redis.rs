@@ -15,7 +15,7 @@ use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::store_uses;
 
-pub(crate) async fn run(scenario: &Situation) -> Option<Report> {
+pub(crate) async fn run(scenario: &Situation) -> Report {
     let password = if scenario.has_password { "secret" } else { "" };
     let url = |address: SocketAddr| match password {
         "" => format!("redis://{address}/"),
@@ -30,9 +30,9 @@ pub(crate) async fn run(scenario: &Situation) -> Option<Report> {
         "--appendfsync",
         "no",
     ];
-    let mut primary = mainstay_store_tests::redis(&settings).await?;
+    let mut primary = mainstay_store_tests::redis(&settings).await;
     // For a restore, the spare stays empty, like a backup from before the load.
-    let spare = mainstay_store_tests::redis(&settings).await?;
+    let spare = mainstay_store_tests::redis(&settings).await;
     let command = async |engine: &Engine, words: &[&str]| {
         let client = redis::Client::open(url(engine.server.address()))?;
         let mut connection = client.get_multiplexed_async_connection().await?;
@@ -74,7 +74,7 @@ pub(crate) async fn run(scenario: &Situation) -> Option<Report> {
         let serving = if is_replaced { &spare } else { &primary };
         until(async || command(serving, &["PING"]).await.is_ok()).await;
     };
-    Some(set_up.endure(scenario, fault).await)
+    set_up.endure(scenario, fault).await
 }
 
 fn election(connection: &RedisConnection, node: u32) -> LeaderElection {

@@ -21,12 +21,12 @@ pub use scenario::{Fault, Situation};
 
 /// Checks the recovery for `scenarios` seeds. It runs `side_by_side` seeds at the same time.
 ///
-/// `run` returns a description of its seed's scenario and the report, or `None` if the server is
-/// not installed. It has a thread of its own, and may block it. Its tasks run on a worker.
+/// `run` returns a description of its seed's scenario and the report. It has a thread of its own,
+/// and may block it. Its tasks run on a worker.
 pub fn check(
     scenarios: usize,
     side_by_side: usize,
-    run: impl AsyncFn(u64) -> Option<(String, Report)> + Sync,
+    run: impl AsyncFn(u64) -> (String, Report) + Sync,
 ) {
     let first = std::env::var("MAINSTAY_SEED").map_or(0, |seed| seed.parse().unwrap());
     let seeds = Mutex::new((first..).take(rounds(scenarios)));
@@ -41,9 +41,7 @@ pub fn check(
                         .enable_all()
                         .build()
                         .unwrap();
-                    let Some((scenario, report)) = runtime.block_on(run(seed)) else {
-                        continue;
-                    };
+                    let (scenario, report) = runtime.block_on(run(seed));
                     println!("seed {seed}: {scenario}\n{report}");
                     for text in report.violations() {
                         violations

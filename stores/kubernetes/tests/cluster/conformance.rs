@@ -7,14 +7,14 @@ use crate::{SECOND, store_with_ttl};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lease_meets_the_contract() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let open = |name: &str, _| store_with_ttl(name, cluster.client(), 10 * SECOND);
     Box::pin(check(open)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lease_ends_without_renewal() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let open = |name: &str, _| store_with_ttl(name, cluster.client(), 4 * SECOND);
     Box::pin(check_expiry(open)).await.unwrap();
 }

@@ -42,7 +42,7 @@ fn start_replica(cluster: &Shared, number: usize, leaders: mpsc::UnboundedSender
 
 #[tokio::test]
 async fn next_process_leads_within_two_seconds_of_a_shutdown() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let (sender, mut leaders) = mpsc::unbounded_channel();
     let start = |number| start_replica(cluster, number, sender.clone());
     let mut next_leader = async || timeout(60 * SECOND, leaders.recv()).await.unwrap().unwrap();
@@ -86,7 +86,7 @@ async fn replica() {
 
 #[tokio::test]
 async fn campaign_that_does_not_wait_replaces_a_dead_holder() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     acquire(&mut store_with_ttl("cron", cluster.client(), 4 * SECOND)).await;
     let election = mainstay_kubernetes::election("cron", cluster.client()).unwrap();
     let guard = election.try_campaign().await.unwrap().unwrap();
@@ -95,7 +95,7 @@ async fn campaign_that_does_not_wait_replaces_a_dead_holder() {
 
 #[tokio::test]
 async fn campaign_that_does_not_wait_ends_at_a_release() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let mut holder = store("short-job", cluster.client(), &ManualClock::default());
     acquire(&mut holder).await;
     let link = Link::new(cluster.client());
@@ -114,7 +114,7 @@ async fn campaign_that_does_not_wait_ends_at_a_release() {
 
 #[tokio::test]
 async fn leader_only_writes_and_follower_only_reads() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let leading = Link::new(cluster.client());
     let following = Link::new(cluster.client());
     let leader = mainstay_kubernetes::election("load", leading.client()).unwrap();
@@ -139,7 +139,7 @@ async fn leader_only_writes_and_follower_only_reads() {
 
 #[tokio::test]
 async fn requests_are_counted_by_verb_and_outcome() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let recorder = DebuggingRecorder::new();
     let _recording = metrics::set_default_local_recorder(&recorder);
     let link = Link::new(cluster.client());

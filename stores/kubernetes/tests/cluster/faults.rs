@@ -14,7 +14,7 @@ use crate::{DURATION, SECOND, acquire, assert_taken, cause, holder, store, store
 
 #[tokio::test]
 async fn lost_reply_to_an_acquisition_costs_no_wait() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let link = Link::new(cluster.client());
     let mut lease = store("lost-take", link.client(), &ManualClock::default());
     // The first lost write creates the Lease, and the second one updates it.
@@ -29,7 +29,7 @@ async fn lost_reply_to_an_acquisition_costs_no_wait() {
 
 #[tokio::test]
 async fn process_that_loses_every_reply_lets_another_lead() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let clock = ManualClock::default();
     let link = Link::new(cluster.client());
     let mut broken = store("lost-always", link.client(), &clock);
@@ -47,7 +47,7 @@ async fn process_that_loses_every_reply_lets_another_lead() {
 
 #[tokio::test]
 async fn term_survives_a_404_of_a_proxy() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let clock = ManualClock::default();
     let link = Link::new(cluster.client());
     let mut lease = store("no-route", link.client(), &clock);
@@ -63,7 +63,7 @@ async fn term_survives_a_404_of_a_proxy() {
 
 #[tokio::test]
 async fn lease_is_released_after_a_lost_reply() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let leases = cluster.leases();
     let link = Link::new(cluster.client());
     let mut lease = store("lost-release", link.client(), &ManualClock::default());
@@ -79,7 +79,7 @@ async fn lease_is_released_after_a_lost_reply() {
 
 #[tokio::test]
 async fn term_survives_a_lost_reply_to_a_renewal() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let clock = ManualClock::default();
     let link = Link::new(cluster.client());
     let mut lease = store("lost-renewal", link.client(), &clock);
@@ -97,7 +97,7 @@ async fn term_survives_a_lost_reply_to_a_renewal() {
 
 #[tokio::test]
 async fn write_that_arrives_after_the_release_fails() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let link = Link::new(cluster.client());
     let mut lease = store("late", link.client(), &ManualClock::default());
     for method in [Method::POST, Method::PUT] {
@@ -118,7 +118,7 @@ async fn write_that_arrives_after_the_release_fails() {
 
 #[tokio::test]
 async fn late_renewal_does_not_replace_the_next_leader() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let clock = ManualClock::default();
     let link = Link::new(cluster.client());
     let mut old = store("overtaken", link.client(), &clock);
@@ -141,7 +141,7 @@ async fn late_renewal_does_not_replace_the_next_leader() {
 
 #[tokio::test]
 async fn endless_conflicts_end_after_three_writes() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let link = Link::new(cluster.client());
     let mut lease = store("contended", link.client(), &ManualClock::default());
     acquire(&mut lease).await;
@@ -156,7 +156,7 @@ async fn endless_conflicts_end_after_three_writes() {
 
 #[tokio::test]
 async fn overloaded_server_gets_fewer_requests() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let clock = ManualClock::default();
     let link = Link::new(cluster.client());
     let mut leader = store("overload", link.client(), &clock);
@@ -190,7 +190,7 @@ async fn overloaded_server_gets_fewer_requests() {
 
 #[tokio::test]
 async fn term_goes_on_when_a_rejected_token_is_replaced() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let clock = ManualClock::default();
     let link = Link::new(cluster.client());
     let mut lease = store("expired", link.client(), &clock);
@@ -208,9 +208,7 @@ async fn term_goes_on_when_a_rejected_token_is_replaced() {
 
 #[tokio::test]
 async fn term_survives_a_hang_and_a_restart_of_the_server() {
-    let Some(mut cluster) = Cluster::start().await else {
-        return;
-    };
+    let mut cluster = Cluster::start().await;
     let address = cluster.api.address();
     let clock = ManualClock::default();
     let mut leader = store("job", client(address, ADMIN), &clock);
@@ -243,7 +241,7 @@ async fn term_survives_a_hang_and_a_restart_of_the_server() {
 
 #[tokio::test]
 async fn process_with_a_wrong_date_takes_nothing_over() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let mut leader = store_with_ttl("dates", cluster.client(), 60 * SECOND);
     acquire(&mut leader).await;
     with_wrong_clocks("faults::process_with_a_wrong_date", cluster.address);

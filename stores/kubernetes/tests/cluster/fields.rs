@@ -16,13 +16,11 @@ fn token(text: &str) -> serde_json::Value {
 
 #[tokio::test]
 async fn kubectl_shows_the_holder() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let config = KubernetesConfig::default().holder("billing-7d9f");
     let mut lease = KubernetesLease::new("shown", cluster.client(), config).unwrap();
     acquire(&mut lease).await;
-    let Some(table) = cluster.kubectl("get lease shown", "") else {
-        return;
-    };
+    let table = cluster.kubectl("get lease shown", "");
     let words: Vec<_> = table.split_whitespace().collect();
     let expected = ["NAME", "HOLDER", "AGE", "shown", lease.identity()];
     assert_eq!(words[..5], expected);
@@ -31,7 +29,7 @@ async fn kubectl_shows_the_holder() {
 
 #[tokio::test]
 async fn term_has_the_fields_of_client_go() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let leases = cluster.leases();
     let clock = ManualClock::default();
     let mut lease = store("fields", cluster.client(), &clock);
@@ -59,7 +57,7 @@ async fn term_has_the_fields_of_client_go() {
 
 #[tokio::test]
 async fn labels_and_annotations_of_others_survive() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let leases = cluster.leases();
     let clock = ManualClock::default();
     let mut lease = store("labelled", cluster.client(), &clock);
@@ -85,7 +83,7 @@ async fn labels_and_annotations_of_others_survive() {
 
 #[tokio::test]
 async fn count_of_transitions_wraps_after_its_largest_value() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let leases = cluster.leases();
     let mut lease = store("counted", cluster.client(), &ManualClock::default());
     acquire(&mut lease).await;
@@ -100,7 +98,7 @@ async fn count_of_transitions_wraps_after_its_largest_value() {
 
 #[tokio::test]
 async fn bad_token_stops_new_terms_until_it_is_repaired() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let leases = cluster.leases();
     let mut lease = store("tokens", cluster.client(), &ManualClock::default());
     acquire(&mut lease).await;
@@ -118,7 +116,7 @@ async fn bad_token_stops_new_terms_until_it_is_repaired() {
 
 #[tokio::test]
 async fn names_are_accepted_exactly_if_the_server_accepts_them() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let longest = "a".repeat(253);
     let too_long = "a".repeat(254);
     let names = "|a|0|a-b.c|a--b|A|a_b|a/b|a b|a?b|-a|a-|.a|a.|a..b|a.-b|..|é".split('|');
@@ -138,7 +136,7 @@ async fn names_are_accepted_exactly_if_the_server_accepts_them() {
 
 #[tokio::test]
 async fn missing_namespace_is_named() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let config = KubernetesConfig::default().namespace("nowhere");
     let mut lease = KubernetesLease::new("job", cluster.client(), config).unwrap();
     let error = lease.acquire(None).await.unwrap_err();
@@ -151,7 +149,7 @@ async fn missing_namespace_is_named() {
 
 #[tokio::test]
 async fn follower_waits_after_a_deletion_and_keeps_tokens_rising() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let leases = cluster.leases();
     let clock = ManualClock::default();
     let mut leader = store("deleted", cluster.client(), &clock);
@@ -175,7 +173,7 @@ async fn follower_waits_after_a_deletion_and_keeps_tokens_rising() {
 
 #[tokio::test]
 async fn follower_waits_after_a_tool_replaces_the_lease() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let clock = ManualClock::default();
     let mut leader = store("replaced", cluster.client(), &clock);
     let mut follower = store("replaced", cluster.client(), &clock);
@@ -187,10 +185,7 @@ async fn follower_waits_after_a_tool_replaces_the_lease() {
         "kind": "Lease",
         "metadata": {"name": "replaced"},
     });
-    let replaced = cluster.kubectl("replace -f -", &manifest.to_string());
-    if replaced.is_none() {
-        return;
-    }
+    cluster.kubectl("replace -f -", &manifest.to_string());
     assert_taken(&mut follower).await;
     clock.advance(13 * SECOND);
     assert_taken(&mut follower).await;
@@ -200,13 +195,11 @@ async fn follower_waits_after_a_tool_replaces_the_lease() {
 
 #[tokio::test]
 async fn tokens_continue_above_the_one_in_the_readme_manifest() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let page = include_str!("../../README.md");
     let (_, rest) = page.split_once("<<EOF\n").unwrap();
     let (manifest, _) = rest.split_once("EOF").unwrap();
-    if cluster.kubectl("create -f -", manifest).is_none() {
-        return;
-    }
+    cluster.kubectl("create -f -", manifest);
     let mut lease = store("invoices", cluster.client(), &ManualClock::default());
     assert_eq!(acquire(&mut lease).await, 1001);
 }
@@ -214,7 +207,7 @@ async fn tokens_continue_above_the_one_in_the_readme_manifest() {
 /// The limit of the token, as the page states it.
 #[tokio::test]
 async fn new_process_starts_at_one_after_a_deletion() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let leases = cluster.leases();
     let clock = ManualClock::default();
     let mut old = store("recreated", cluster.client(), &clock);

@@ -19,10 +19,10 @@ const NAME: &str = "shared-with-go";
 const WATCHED: Duration = Duration::from_secs(9);
 
 /// Starts a scheduler that listens on no port.
-fn start_scheduler(cluster: &Shared) -> Option<Child> {
-    let child = Command::new(program("setpriv", &[])?)
+fn start_scheduler(cluster: &Shared) -> Child {
+    let child = Command::new(program("setpriv", &[]))
         .args(["--pdeathsig", "KILL"])
-        .arg(program("kube-scheduler", &[])?)
+        .arg(program("kube-scheduler", &[]))
         .env_clear()
         .arg("--kubeconfig")
         .arg(cluster.kubeconfig())
@@ -35,7 +35,7 @@ fn start_scheduler(cluster: &Shared) -> Option<Child> {
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn();
-    Some(child.unwrap())
+    child.unwrap()
 }
 
 async fn wait_for_term(lease: &mut KubernetesLease) -> Grant {
@@ -50,7 +50,7 @@ async fn wait_for_term(lease: &mut KubernetesLease) -> Grant {
 
 #[tokio::test]
 async fn go_program_and_store_respect_each_other() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let leases = cluster.leases();
     let mut lease = store_with_ttl(NAME, cluster.client(), 4 * SECOND);
     let identity = lease.identity().to_owned();
@@ -59,9 +59,7 @@ async fn go_program_and_store_respect_each_other() {
     lease.release().await;
 
     // Go takes the released Lease, and keeps it while it lives.
-    let Some(mut first) = start_scheduler(cluster) else {
-        return;
-    };
+    let mut first = start_scheduler(cluster);
     until(go_leads).await;
     let began = Instant::now();
     while began.elapsed() < WATCHED {

@@ -50,7 +50,7 @@ impl Pod {
         config["users"][0]["user"]["token"] = json!(token);
         let [kubeconfig, output] = [(); 2].map(|()| NamedTempFile::new().unwrap());
         fs::write(&kubeconfig, config.to_string()).unwrap();
-        let process = Command::new(mainstay_store_tests::program("setpriv", &[]).unwrap())
+        let process = Command::new(mainstay_store_tests::program("setpriv", &[]))
             .args(["--pdeathsig", "KILL"])
             .arg(std::env::current_exe().unwrap())
             .args(["pages::first::pod", "--exact", "--ignored", "--nocapture"])
@@ -79,7 +79,7 @@ fn readme_has_the_tested_code() {
 
 #[tokio::test]
 async fn first_program_runs_its_job_on_one_pod_of_three() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let mut pods: Vec<_> = (0..3).map(|_| Pod::start(cluster, ADMIN)).collect();
     let leads = |pod: &Pod| pod.has_printed("sending invoices");
     for _ in 0..2 {
@@ -97,14 +97,14 @@ async fn first_program_runs_its_job_on_one_pod_of_three() {
 
 #[tokio::test]
 async fn first_program_reports_a_missing_role() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let pod = Pod::start(cluster, "billing");
     until(async || pod.has_printed("check the role and its binding")).await;
 }
 
 #[test]
 fn pods_that_exit_run_a_scheduled_job_once() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     // The runtime ends with the program, as in a process.
     let start = |late| {
         thread::spawn(move || {

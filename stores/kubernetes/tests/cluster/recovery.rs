@@ -33,9 +33,9 @@ fn leases_recover_after_a_fault() {
     });
 }
 
-async fn run(situation: &Situation) -> Option<Report> {
-    let etcdctl = Command::new(program("etcdctl", &[])?);
-    let mut cluster = Cluster::start().await?;
+async fn run(situation: &Situation) -> Report {
+    let etcdctl = Command::new(program("etcdctl", &[]));
+    let mut cluster = Cluster::start().await;
     let standby = match situation.fault {
         Fault::Failover => Some(cluster.second_api().await),
         _ => None,
@@ -74,7 +74,7 @@ async fn run(situation: &Situation) -> Option<Report> {
         comeback::end(situation, &mut cluster.api, &route).await;
         ready(serving).await;
     };
-    Some(set_up.endure(situation, fault).await)
+    set_up.endure(situation, fault).await
 }
 
 fn save(etcdctl: &Command, etcd: &Engine) {

@@ -15,7 +15,7 @@ use crate::server::{Shared, client};
 use crate::{acquire, cause};
 
 /// Applies the page's Role in `namespace`, with `watch` in place of the verb `without`.
-async fn grant(cluster: &Shared, namespace: &str, without: Option<&str>) -> Option<()> {
+async fn grant(cluster: &Shared, namespace: &str, without: Option<&str>) {
     let (_, rest) = include_str!("../../README.md")
         .split_once("```yaml\n")
         .unwrap();
@@ -24,8 +24,8 @@ async fn grant(cluster: &Shared, namespace: &str, without: Option<&str>) -> Opti
     if let Some(verb) = without {
         role = role.replace(&format!("\"{verb}\""), "\"watch\"");
     }
-    cluster.kubectl(&format!("create namespace {namespace}"), "")?;
-    cluster.kubectl("create -f -", &role)?;
+    cluster.kubectl(&format!("create namespace {namespace}"), "");
+    cluster.kubectl("create -f -", &role);
 
     // The server applies a new Role a moment later.
     let verb = if without.is_some() { "watch" } else { "get" };
@@ -43,7 +43,6 @@ async fn grant(cluster: &Shared, namespace: &str, without: Option<&str>) -> Opti
         reviewed.unwrap().status.unwrap().allowed
     })
     .await;
-    Some(())
 }
 
 fn open(cluster: &Shared, namespace: &str) -> KubernetesLease {
@@ -59,10 +58,8 @@ fn assert_forbidden(error: &Error, missing: &str) {
 
 #[tokio::test]
 async fn role_in_the_readme_is_enough() {
-    let Some(cluster) = Shared::get() else { return };
-    if grant(cluster, "billing", None).await.is_none() {
-        return;
-    }
+    let cluster = Shared::get();
+    grant(cluster, "billing", None).await;
     let mut lease = open(cluster, "billing");
     let stored = || cluster.kubectl("get leases -n billing -o jsonpath={.items}", "");
     for token in [1, 2] {
@@ -77,16 +74,14 @@ async fn role_in_the_readme_is_enough() {
 
 #[tokio::test]
 async fn missing_verb_is_named_in_errors_and_in_the_log() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let log = tempfile::NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt().with_writer(Mutex::new(log.reopen().unwrap()));
     // A subscriber of this thread alone can miss an event that another test reaches first.
     subscriber.init();
     for verb in ["get", "create", "update"] {
         let namespace = format!("no-{verb}");
-        if grant(cluster, &namespace, Some(verb)).await.is_none() {
-            return;
-        }
+        grant(cluster, &namespace, Some(verb)).await;
         let mut lease = open(cluster, &namespace);
         assert_forbidden(&lease.check_permissions().await.unwrap_err(), verb);
         if verb == "update" {

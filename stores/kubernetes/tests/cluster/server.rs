@@ -30,11 +30,10 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster that a test may disturb. Returns `None` if a program is not installed.
-    pub(crate) async fn start() -> Option<Self> {
-        program("kube-apiserver", &[])?;
-        let openssl = program("openssl", &[])?;
-        let etcd = etcd(1).await?.pop()?;
+    /// Starts a cluster that a test may disturb.
+    pub(crate) async fn start() -> Self {
+        let openssl = program("openssl", &[]);
+        let etcd = etcd(1).await.remove(0);
         let folder = tempfile::tempdir().unwrap();
         Command::new(openssl)
             .args(["genrsa", "-out"])
@@ -48,7 +47,7 @@ impl Cluster {
         }
         fs::write(folder.path().join("tokens.csv"), tokens.join("\n")).unwrap();
         let api = start_api(folder.path(), etcd.server.address()).await;
-        Some(Self { api, etcd, folder })
+        Self { api, etcd, folder }
     }
 
     /// Starts a second API server on the same etcd.
@@ -64,16 +63,14 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Returns `None` if a program is not installed.
-    pub(crate) fn get() -> Option<&'static Self> {
-        static SHARED: OnceLock<Option<Shared>> = OnceLock::new();
-        program("kube-apiserver", &[])?;
+    pub(crate) fn get() -> &'static Self {
+        static SHARED: OnceLock<Shared> = OnceLock::new();
         let start = || {
             let (sender, started) = mpsc::channel();
             thread::spawn(move || keep(&sender));
             started.recv().expect("the cluster starts")
         };
-        SHARED.get_or_init(start).as_ref()
+        SHARED.get_or_init(start)
     }
 
     pub(crate) fn client(&self) -> Client {
@@ -88,11 +85,11 @@ impl Shared {
         self.folder.join("kubeconfig")
     }
 
-    /// Runs kubectl with `input`, and returns its output. Returns `None` if it is not installed.
-    pub(crate) fn kubectl(&self, arguments: &str, input: &str) -> Option<String> {
+    /// Runs kubectl with `input`, and returns its output.
+    pub(crate) fn kubectl(&self, arguments: &str, input: &str) -> String {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, input).unwrap();
-        let output = process::Command::new(program("kubectl", &[])?)
+        let output = process::Command::new(program("kubectl", &[]))
             .env_clear()
             .env("HOME", &self.folder)
             .env("KUBECONFIG", self.kubeconfig())
@@ -101,17 +98,14 @@ impl Shared {
             .output()
             .unwrap();
         assert!(output.status.success(), "{output:?}");
-        Some(String::from_utf8(output.stdout).unwrap())
+        String::from_utf8(output.stdout).unwrap()
     }
 }
 
 /// Keeps the shared cluster until the process ends. A server ends with the thread that started it.
-fn keep(started: &mpsc::Sender<Option<Shared>>) {
+fn keep(started: &mpsc::Sender<Shared>) {
     let runtime = runtime::Builder::new_current_thread().enable_all().build();
-    let Some(cluster) = runtime.unwrap().block_on(Cluster::start()) else {
-        started.send(None).unwrap();
-        return;
-    };
+    let cluster = runtime.unwrap().block_on(Cluster::start());
     let shared = Shared {
         address: cluster.api.address(),
         folder: cluster.folder.path().to_owned(),
@@ -137,7 +131,7 @@ fn keep(started: &mpsc::Sender<Option<Shared>>) {
         .spawn()
         .unwrap();
     let _input = cleaner.stdin.take();
-    started.send(Some(shared)).unwrap();
+    started.send(shared).unwrap();
     cleaner.wait().unwrap();
 }
 
@@ -159,7 +153,7 @@ async fn start_api(folder: &Path, etcd: SocketAddr) -> Server {
         ("service-account-issuer", "https://127.0.0.1".to_owned()),
         ("service-cluster-ip-range", "10.0.0.0/24".to_owned()),
     ];
-    let command = Command::new(program("kube-apiserver", &[]).unwrap())
+    let command = Command::new(program("kube-apiserver", &[]))
         .args(settings.map(|(name, value)| format!("--{name}={value}")));
     let server = Server::start(command, port, file(&format!("{port}.log"))).await;
     ready(server.address()).await;

@@ -57,7 +57,7 @@ async fn delay_writes(cluster: &Shared, name: &str) -> TcpListener {
 
 #[tokio::test]
 async fn leader_stays_and_hands_over_through_writes_of_4_s() {
-    let Some(cluster) = Shared::get() else { return };
+    let cluster = Shared::get();
     let elect = || mainstay_kubernetes::election("slow", cluster.client()).unwrap();
     let (first, second) = (elect(), elect());
     let guard = first.campaign().await.unwrap();

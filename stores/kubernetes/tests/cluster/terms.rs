@@ -28,9 +28,7 @@ const FAULTS: usize = 15;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn terms_do_not_overlap_through_kills_and_pauses() {
-    let Some(mut cluster) = Cluster::start().await else {
-        return;
-    };
+    let mut cluster = Cluster::start().await;
     let log = tempfile::NamedTempFile::new().unwrap();
     let environment = vec![
         ("ADDRESS", cluster.api.address().to_string()),

@@ -45,14 +45,14 @@ struct Service {
 
 impl Service {
     /// Starts a server, and takes the page's steps before the connector.
-    async fn start() -> Option<(Engine, Self)> {
-        let engine = mainstay_store_tests::postgres(&["wal_level=logical"]).await?;
+    async fn start() -> (Engine, Self) {
+        let engine = mainstay_store_tests::postgres(&["wal_level=logical"]).await;
         let service = Self::connect(&engine).await;
         Database::new(service.pool.clone()).migrate().await.unwrap();
         service.run("CREATE ROLE debezium LOGIN REPLICATION").await;
         service.run(blocks("sql")[TABLE]).await;
         service.run(blocks("sql")[SLOT]).await;
-        Some((engine, service))
+        (engine, service)
     }
 
     async fn connect(engine: &Engine) -> Self {
@@ -130,7 +130,7 @@ fn keyed(key: &str, text: &str) -> Message {
 #[tokio::test]
 #[ignore = "needs Java and pydbzengine: .ci/run debezium"]
 async fn committed_messages_arrive_in_order_through_kills() {
-    let (engine, service) = Service::start().await.unwrap();
+    let (engine, service) = Service::start().await;
     let counts = "CREATE TABLE counts AS SELECT generate_series(0, 7)::text AS key, 0 AS count";
     service.run(counts).await;
     let (stop, mut writers) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
@@ -175,7 +175,7 @@ async fn committed_messages_arrive_in_order_through_kills() {
 #[tokio::test]
 #[ignore = "needs Java and pydbzengine: .ci/run debezium"]
 async fn record_has_all_parts_and_follows_the_commits() {
-    let (engine, service) = Service::start().await.unwrap();
+    let (engine, service) = Service::start().await;
     let mut connector = Connector::new(engine.server.address());
     connector.start();
     service.commit(keyed("a", "delivered by a relay")).await;
@@ -221,7 +221,7 @@ async fn record_has_all_parts_and_follows_the_commits() {
 #[tokio::test]
 #[ignore = "needs Java and pydbzengine: .ci/run debezium"]
 async fn idle_slot_advances_and_a_lost_slot_is_an_error() {
-    let (mut engine, service) = Service::start().await.unwrap();
+    let (mut engine, service) = Service::start().await;
     service.run(blocks("sql")[SWITCH]).await;
     service.run("CREATE DATABASE other").await;
     let standby = engine.replica(&["wal_level=logical"]).await;
@@ -279,9 +279,7 @@ async fn fails_to_start(connector: &mut Connector, error: &str) {
 
 #[tokio::test]
 async fn relay_finds_only_the_messages_of_other_outboxes() {
-    let Some((_engine, service)) = Service::start().await else {
-        return;
-    };
+    let (_engine, service) = Service::start().await;
     service.run(blocks("sql")[SWITCH]).await;
     let other = Service {
         outbox: Outbox::named(&Database::new(service.pool.clone()), "payments2").unwrap(),
@@ -311,9 +309,7 @@ async fn relay_finds_only_the_messages_of_other_outboxes() {
 
 #[tokio::test]
 async fn switch_fails_while_a_message_is_set_aside() {
-    let Some((_engine, service)) = Service::start().await else {
-        return;
-    };
+    let (_engine, service) = Service::start().await;
     service.commit(keyed("a", "1")).await;
     let set_aside = "UPDATE mainstay.named_outbox_messages SET state = 2";
     service.run(set_aside).await;
@@ -326,9 +322,7 @@ async fn switch_fails_while_a_message_is_set_aside() {
 
 #[tokio::test]
 async fn message_that_kafka_would_reject_is_not_staged() {
-    let Some((_engine, service)) = Service::start().await else {
-        return;
-    };
+    let (_engine, service) = Service::start().await;
     service.run(blocks("sql")[SWITCH]).await;
     let mut client = service.pool.get().await.unwrap();
     for (topic, size) in [("a b", 0), ("", 0), ("..", 0), ("a", 1_000_000)] {
@@ -342,9 +336,7 @@ async fn message_that_kafka_would_reject_is_not_staged() {
 /// The role of the service has no rights for the new table.
 #[tokio::test]
 async fn serializable_transactions_of_a_service_do_not_conflict() {
-    let Some((_engine, service)) = Service::start().await else {
-        return;
-    };
+    let (_engine, service) = Service::start().await;
     service.run(blocks("sql")[SWITCH]).await;
     let role = "CREATE ROLE shop; GRANT USAGE ON SCHEMA mainstay TO shop;
         GRANT INSERT ON mainstay.named_outbox_messages, mainstay.named_outbox_arrivals TO shop;
@@ -370,9 +362,7 @@ async fn serializable_transactions_of_a_service_do_not_conflict() {
 
 #[tokio::test]
 async fn alert_shows_the_wal_that_an_open_transaction_keeps() {
-    let Some((_engine, service)) = Service::start().await else {
-        return;
-    };
+    let (_engine, service) = Service::start().await;
     let mut client = service.pool.get().await.unwrap();
     let open = client.transaction().await.unwrap();
     open.batch_execute("CREATE TABLE open ()").await.unwrap();

@@ -11,9 +11,7 @@ use super::{Fixture, Received, a_while, eventually, quick};
 
 #[tokio::test]
 async fn only_committed_messages_are_delivered() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     let _relay = received.accepting(&fixture.outbox, quick());
     let mut client = fixture.pool.get().await.unwrap();
@@ -35,9 +33,7 @@ async fn only_committed_messages_are_delivered() {
 
 #[tokio::test]
 async fn message_arrives_as_it_was_staged() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     let _relay = received.accepting(&fixture.outbox, quick());
     let every_byte: Vec<u8> = (0..=255).collect();
@@ -68,9 +64,7 @@ async fn message_arrives_as_it_was_staged() {
 /// A message gets its number before its transaction commits. A cursor would skip it.
 #[tokio::test]
 async fn message_that_commits_late_is_not_skipped() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     let _relay = received.accepting(&fixture.outbox, quick());
     let (mut keyed, mut free) = (
@@ -98,9 +92,7 @@ async fn message_that_commits_late_is_not_skipped() {
 
 #[tokio::test]
 async fn staging_wakes_the_relay_of_the_same_process() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     let config = quick().poll_interval(Duration::from_secs(3600));
     let _relay = received.accepting(&fixture.outbox, config);
@@ -116,9 +108,7 @@ async fn staging_wakes_the_relay_of_the_same_process() {
 
 #[tokio::test]
 async fn trace_continues_in_the_relay() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     let context = TraceContext::root(&Rng::thread());
     let staged = fixture.commit([Message::new("t", "traced")]);

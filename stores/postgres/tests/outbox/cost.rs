@@ -14,9 +14,7 @@ const MESSAGES: i64 = 10_000;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes, and measures only on an idle machine"]
 async fn throughput_with_a_thousand_and_a_million_rows() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     for others in [1_000, 1_000_000, 1_000, 1_000_000] {
         fill(&fixture, others).await;
         let mut rates = Vec::new();

@@ -29,9 +29,7 @@ const EFFECTS: &str = "CREATE TABLE effects (id text, key text, number bigint)";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_messages_survive_crashes() {
-    let Some(mut postgres) = Postgres::start_with(&["fsync=off"]).await else {
-        return;
-    };
+    let mut postgres = Postgres::start_with(&["fsync=off"]).await;
     let address = postgres.server.address();
     let outbox = Outbox::new(&postgres.database().await);
     let pool = postgres.pool();

@@ -8,9 +8,7 @@ use super::{Received, eventually, quick};
 
 #[tokio::test]
 async fn rows_of_the_first_release_are_delivered() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let client = postgres.pool().get().await.unwrap();
     let rows = include_str!("first_release.sql");
     client.batch_execute(rows).await.unwrap();

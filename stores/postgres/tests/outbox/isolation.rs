@@ -39,9 +39,7 @@ async fn database(fixture: &Fixture, name: &str, options: &str) -> (Pool, Databa
 
 #[tokio::test]
 async fn relay_takes_only_the_messages_of_its_outbox() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let database = Database::new(fixture.pool.clone());
     let database = database.tables(Tables::new(&fixture.schema, "").unwrap());
     for name in ["", "a/b", "a'", "ä", &"a".repeat(64)] {
@@ -83,9 +81,7 @@ async fn relay_takes_only_the_messages_of_its_outbox() {
 
 #[tokio::test]
 async fn invalid_rows_stop_only_themselves() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let (pool, database) = database(&fixture, "any_bytes", "ENCODING SQL_ASCII").await;
     let rows = r"
         INSERT INTO mainstay.outbox_messages (id, key, topic, header_names, header_values, payload)
@@ -128,9 +124,7 @@ async fn invalid_rows_stop_only_themselves() {
 
 #[tokio::test]
 async fn error_that_the_encoding_lacks_is_stored_with_escapes() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let (pool, database) = database(&fixture, "latin", "ENCODING LATIN1").await;
     let outbox = Outbox::named(&database, "a").unwrap();
     commit(&pool, &outbox, [Message::new("t", "").with_key("ä")]).await;
@@ -159,9 +153,7 @@ async fn error_that_the_encoding_lacks_is_stored_with_escapes() {
 #[tokio::test]
 async fn outage_sets_nothing_aside() {
     for backlog in [1, 2, 40] {
-        let Some(fixture) = Fixture::new().await else {
-            return;
-        };
+        let fixture = Fixture::new().await;
         let (received, is_down) = (Received::default(), Arc::new(AtomicBool::new(false)));
         let down = Arc::clone(&is_down);
         let config = quick().attempts(NonZeroU32::new(2).unwrap());
@@ -202,9 +194,7 @@ async fn outage_sets_nothing_aside() {
 async fn deliveries_before_an_outage_set_nothing_aside() {
     // The outage begins within the messages of a key, or between two claims.
     for (key, claimed) in [("same", 32), ("other", 1)] {
-        let Some(fixture) = Fixture::new().await else {
-            return;
-        };
+        let fixture = Fixture::new().await;
         let messages = [key, "same", "same"].map(|key| Message::new("t", "").with_key(key));
         fixture.commit(messages).await;
         let (received, accepts) = (Received::default(), Arc::new(AtomicUsize::new(1)));
@@ -223,9 +213,7 @@ async fn deliveries_before_an_outage_set_nothing_aside() {
 
 #[tokio::test]
 async fn documented_statement_keeps_backslashes() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let mut page = include_str!("../../docs/outbox.md").lines();
     let stage = page.find(|line| line.contains("SELECT mainstay.stage"));
     let json = r#"{"path":"C:\\new","text":"a\nb"}"#;
@@ -243,9 +231,7 @@ async fn documented_statement_keeps_backslashes() {
 #[tokio::test]
 async fn burst_after_a_quiet_time_reads_few_rows_for_each_message() {
     const BURST: i64 = 1000;
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let (pool, database) = database(&fixture, "burst", "").await;
     let outboxes = [
         ("NULL", Outbox::new(&database)),

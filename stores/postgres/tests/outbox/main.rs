@@ -42,15 +42,14 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Returns `None` if PostgreSQL is not installed.
-    async fn new() -> Option<Self> {
+    async fn new() -> Self {
         static SHARED: tokio::sync::Mutex<Weak<Postgres>> =
             tokio::sync::Mutex::const_new(Weak::new());
         static SCHEMAS: AtomicUsize = AtomicUsize::new(0);
         let mut shared = SHARED.lock().await;
         let postgres = match shared.upgrade() {
             Some(postgres) => postgres,
-            None => Arc::new(start().await?),
+            None => Arc::new(start().await),
         };
         *shared = Arc::downgrade(&postgres);
         drop(shared);
@@ -59,13 +58,13 @@ impl Fixture {
         let tables = Tables::new(&schema, "").unwrap();
         let database = Database::new(outbox_pool.clone()).tables(tables);
         database.migrate().await.unwrap();
-        Some(Self {
+        Self {
             outbox: Outbox::new(&database),
             outbox_pool,
             pool: postgres.pool(),
             schema,
             postgres,
-        })
+        }
     }
 
     /// Stages messages in one transaction and commits it.
@@ -104,7 +103,7 @@ impl Fixture {
 
 /// Starts a server that outlives this thread. The kernel ends a server with the thread that started
 /// it, and a test ends its thread.
-async fn start() -> Option<Postgres> {
+async fn start() -> Postgres {
     let (started, postgres) = oneshot::channel();
     thread::spawn(move || {
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();

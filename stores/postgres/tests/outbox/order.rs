@@ -9,9 +9,7 @@ use super::{Fixture, Received, a_while, eventually, quick};
 
 #[tokio::test]
 async fn later_message_waits_for_the_earlier_one() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     let messages = ["1", "2", "3"].map(|payload| Message::new("t", payload).with_key("k"));
     fixture.commit(messages).await;
@@ -31,9 +29,7 @@ async fn later_message_waits_for_the_earlier_one() {
 async fn order_holds_with_several_relays_and_failures() {
     const KEYS: usize = 8;
     const EACH: usize = 40;
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     let relays: Vec<_> = (0..3)
         .map(|_| {
@@ -92,9 +88,7 @@ async fn order_holds_with_several_relays_and_failures() {
 
 #[tokio::test]
 async fn blocked_key_does_not_stop_others() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     let message = |key: &str| Message::new("t", key.to_owned()).with_key(key);
     fixture.commit((0..100).map(|_| message("blocked"))).await;

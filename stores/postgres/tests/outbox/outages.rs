@@ -15,9 +15,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 #[tokio::test]
 async fn first_delivery_after_an_outage_ends_the_backoff() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let payloads = ["waits"; 50]
         .into_iter()
         .chain(["poison", "poison", "limited"]);
@@ -71,9 +69,7 @@ async fn first_delivery_after_an_outage_ends_the_backoff() {
 
 #[tokio::test]
 async fn new_messages_do_not_shorten_a_failing_relays_backoff() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let schema = &fixture.schema;
     // A sequence counts also in a transaction that fails.
     let fail = format!(
@@ -105,9 +101,7 @@ async fn new_messages_do_not_shorten_a_failing_relays_backoff() {
 
 #[tokio::test]
 async fn few_rejected_keys_do_not_delay_the_others() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     // A pause would last for an hour.
     let config = quick().poll_interval(HOUR).base_delay(HOUR).max_delay(HOUR);

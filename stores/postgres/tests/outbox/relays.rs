@@ -15,9 +15,7 @@ use super::{Fixture, LONGEST, Received, eventually, quick};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_relays_share_the_work() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     fixture
         .commit((0..400).map(|_| Message::new("t", "a")))
         .await;
@@ -38,9 +36,7 @@ async fn two_relays_share_the_work() {
 
 #[tokio::test]
 async fn panic_and_endless_delivery_are_failed_attempts() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     fixture
         .commit(["panics", "hangs"].map(|payload| Message::new("t", payload)))
@@ -63,9 +59,7 @@ async fn panic_and_endless_delivery_are_failed_attempts() {
 
 #[tokio::test]
 async fn shutdown_waits_for_running_deliveries() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     fixture
         .commit((0..40).map(|_| Message::new("t", "a")))
         .await;
@@ -93,9 +87,7 @@ async fn shutdown_waits_for_running_deliveries() {
 
 #[tokio::test]
 async fn delivered_messages_are_cleaned_up() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let schema = &fixture.schema;
     let old = format!(
         "INSERT INTO {schema}.outbox_messages
@@ -121,12 +113,8 @@ async fn delivered_messages_are_cleaned_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn relays_work_behind_a_transaction_pooler() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
-    let Some(pooler) = Pooler::start(&fixture.postgres).await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
+    let pooler = Pooler::start(&fixture.postgres).await;
     let pool = pool(pooler.server.address(), 16);
     let database = Database::new(pool).tables(Tables::new(&fixture.schema, "").unwrap());
     let outbox = Outbox::new(&database);
@@ -143,9 +131,7 @@ async fn relays_work_behind_a_transaction_pooler() {
 /// Another relay adds an arrival to the queue after the result's statement has read the messages.
 #[tokio::test]
 async fn message_staged_while_a_result_is_stored_is_delivered() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let schema = &fixture.schema;
     let (received, gate) = (Received::default(), Arc::new(Semaphore::new(0)));
     let opened = Arc::clone(&gate);

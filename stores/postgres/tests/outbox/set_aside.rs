@@ -28,9 +28,7 @@ async fn commit_bad(fixture: &Fixture) {
 
 #[tokio::test]
 async fn poisoned_message_stops_its_key_until_it_is_deleted() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     commit_bad(&fixture).await;
     let _relay = received.relay(&fixture.outbox, three_attempts(), reject_bad);
@@ -55,9 +53,7 @@ async fn poisoned_message_stops_its_key_until_it_is_deleted() {
 
 #[tokio::test]
 async fn retried_message_comes_before_the_rest_of_its_key() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     commit_bad(&fixture).await;
     let relay = received.relay(&fixture.outbox, three_attempts(), reject_bad);
@@ -74,9 +70,7 @@ async fn retried_message_comes_before_the_rest_of_its_key() {
 
 #[tokio::test]
 async fn key_continues_if_messages_may_be_skipped() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     commit_bad(&fixture).await;
     let config = three_attempts().poisoned(Poisoned::SkipMessage);
@@ -88,9 +82,7 @@ async fn key_continues_if_messages_may_be_skipped() {
 
 #[tokio::test]
 async fn permanent_failure_sets_aside_at_once() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     fixture.commit([Message::new("t", "bad")]).await;
     let is_permanent = |result: Result<&(), &BoxError>| match result {
         Ok(()) => Outcome::Success,
@@ -112,9 +104,7 @@ async fn permanent_failure_sets_aside_at_once() {
 /// An open circuit is not a fault of the message.
 #[tokio::test]
 async fn rejections_of_layers_are_not_attempts() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     fixture.commit([Message::new("t", "a")]).await;
     let relay = received.relay(&fixture.outbox, three_attempts(), |_| async {
@@ -136,9 +126,7 @@ async fn rejections_of_layers_are_not_attempts() {
 /// of the same claim do not use up their attempts.
 #[tokio::test]
 async fn only_the_message_that_crashes_relays_is_set_aside() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let received = Received::default();
     let payloads = ["1", "2", "bad", "3"];
     fixture

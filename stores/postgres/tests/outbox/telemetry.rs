@@ -13,9 +13,7 @@ use super::{Fixture, a_while, eventually, quick};
 
 #[tokio::test]
 async fn outcomes_and_the_oldest_message_are_measured() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let schema = &fixture.schema;
     let messages = ["good", "bad", "early"].map(|payload| Message::new("t", payload));
     fixture.commit(messages).await;
@@ -61,9 +59,7 @@ async fn outcomes_and_the_oldest_message_are_measured() {
 
 #[tokio::test]
 async fn gauges_show_a_stopped_key_after_the_relay_has_ended() {
-    let Some(fixture) = Fixture::new().await else {
-        return;
-    };
+    let fixture = Fixture::new().await;
     let service = service_fn(|_: Delivery| async { Ok::<_, BoxError>(()) });
     let recorder = DebuggingRecorder::new();
     let relay = metrics::with_local_recorder(&recorder, || {

@@ -128,9 +128,7 @@ async fn disturb(run: &Run, replicas: &mut [Server], postgres: &mut Postgres, pr
 
 #[tokio::test]
 async fn history_of_killed_processes_is_linearizable() {
-    let Some(mut postgres) = Postgres::start().await else {
-        return;
-    };
+    let mut postgres = Postgres::start().await;
     let (logs, proxy) = (
         tempfile::tempdir().unwrap(),
         Proxy::new(postgres.server.address()).await,

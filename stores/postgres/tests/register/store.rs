@@ -67,9 +67,7 @@ async fn equals_memory(store: RegisterStore) {
 #[tokio::test]
 async fn both_drivers_behave_as_the_store_in_memory() {
     let strict = "default_transaction_isolation=serializable";
-    let Some(postgres) = Postgres::start_with(&[strict]).await else {
-        return;
-    };
+    let postgres = Postgres::start_with(&[strict]).await;
     // Both replicas share the tables and the names of their registers.
     let tables = Tables::new("it's \"$$\"", "p".repeat(32)).unwrap();
     let database = Database::new(postgres.pool()).tables(tables.clone());
@@ -84,9 +82,7 @@ async fn both_drivers_behave_as_the_store_in_memory() {
 
 #[tokio::test]
 async fn lost_replica_fails_instead_of_looking_empty() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     // `Database::migrate` does not create the tables of registers.
     let database = postgres.database().await;
     let admin = postgres.pool().get().await.unwrap();
@@ -115,9 +111,7 @@ async fn lost_replica_fails_instead_of_looking_empty() {
 
 #[tokio::test]
 async fn rows_of_version_1_are_read_and_repair_new_replicas() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let admin = postgres.pool().get().await.unwrap();
     let role = "CREATE ROLE service LOGIN; GRANT USAGE ON SCHEMA mainstay TO service;
                 GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA mainstay TO service";
@@ -150,9 +144,7 @@ async fn rows_of_version_1_are_read_and_repair_new_replicas() {
 
 #[tokio::test]
 async fn open_corrects_the_hashes_beside_writes_and_other_opens() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = Database::new(postgres.pool());
     let store = RegisterStore::create(&database, ONE).await.unwrap();
     let (memory, admin) = (MemoryStore::new(ONE), postgres.pool().get().await.unwrap());
@@ -182,9 +174,7 @@ async fn open_corrects_the_hashes_beside_writes_and_other_opens() {
 #[tokio::test]
 async fn confirmed_write_survives_a_crash_with_asynchronous_commits() {
     let settings = ["synchronous_commit=off", "wal_writer_delay=10s"];
-    let Some(mut postgres) = Postgres::start_with(&settings).await else {
-        return;
-    };
+    let mut postgres = Postgres::start_with(&settings).await;
     let store = RegisterStore::create(&Database::new(postgres.pool()), ONE).await;
     register(&[store.unwrap()]).write("a", "1").await.unwrap();
     postgres.server.kill();
@@ -203,9 +193,7 @@ async fn confirmed_write_survives_a_crash_with_asynchronous_commits() {
 
 #[tokio::test]
 async fn standby_responds_to_no_read() {
-    let Some(mut postgres) = Postgres::start().await else {
-        return;
-    };
+    let mut postgres = Postgres::start().await;
     let store = RegisterStore::create(&Database::new(postgres.pool()), ONE).await;
     let (store, key) = (store.unwrap(), "a".parse().unwrap());
     let admin = postgres.pool().get().await.unwrap();
@@ -228,9 +216,7 @@ async fn standby_responds_to_no_read() {
 /// The thorough size is 100,000 keys.
 #[tokio::test]
 async fn repair_of_equal_replicas_reads_no_entry() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = Database::new(postgres.pool());
     let mut stores = Vec::new();
     for id in [1, 2].map(ReplicaId) {

@@ -99,14 +99,10 @@ pub(super) async fn sqlx_survives_faults(primary: &Node, replica: &Node) {
 
 #[tokio::test]
 async fn both_drivers_read_their_writes_behind_poolers() {
-    let Some(primary) = Node::primary().await else {
-        return;
-    };
+    let primary = Node::primary().await;
     let replica = primary.replica(&["recovery_min_apply_delay=20ms"]).await;
-    let Some(first) = Pooler::before(primary.address()).await else {
-        return;
-    };
-    let second = Pooler::before(replica.address()).await.unwrap();
+    let first = Pooler::before(primary.address()).await;
+    let second = Pooler::before(replica.address()).await;
     let addresses = [first.server.address(), second.server.address()];
 
     super::orphans::other_client_of_a_pooler_is_left_alone(&primary, addresses[0]).await;

@@ -13,9 +13,7 @@ use super::{
 
 #[tokio::test]
 async fn pool_leaves_a_standby_and_a_former_primary() {
-    let Some((old, mut new)) = Node::pair().await else {
-        return;
-    };
+    let (old, mut new) = Node::pair().await;
     let left_behind = old.replica(&[]).await;
     let name = Proxy::new(new.address()).await;
     let pools = [new.pool(), left_behind.pool()];
@@ -67,9 +65,7 @@ async fn pool_leaves_a_standby_and_a_former_primary() {
 
 #[tokio::test]
 async fn ordinary_role_works_and_missing_right_is_an_error() {
-    let Some((mut old, new)) = Node::pair().await else {
-        return;
-    };
+    let (mut old, new) = Node::pair().await;
     old.run("CREATE ROLE service LOGIN").await;
     let follower = old.replica(&[]).await;
     let as_service = |primary: &Node| {

@@ -21,9 +21,7 @@ pub(super) const SOON: Duration = Duration::from_secs(8);
 
 #[tokio::test]
 async fn replica_that_does_not_respond_costs_only_the_wait() {
-    let Some((primary, mut replica)) = Node::pair().await else {
-        return;
-    };
+    let (primary, mut replica) = Node::pair().await;
     let (link, healthy) = (
         Proxy::new(replica.address()).await,
         primary.replica(&[]).await,
@@ -76,9 +74,7 @@ async fn replica_that_does_not_respond_costs_only_the_wait() {
 /// The cases share their servers, which take most of the time.
 #[tokio::test]
 async fn reads_stay_correct_after_failed_and_cancelled_calls() {
-    let Some(primary) = Node::primary().await else {
-        return;
-    };
+    let primary = Node::primary().await;
     let replica = primary.replica(&["max_standby_streaming_delay=0"]).await;
     forged_position_is_replaced(&primary, &replica).await;
     failed_write_keeps_its_commit_visible(&primary, &replica).await;

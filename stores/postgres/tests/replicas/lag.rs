@@ -20,9 +20,7 @@ const MAX_LAG: Duration = Duration::from_millis(500);
 /// The cases share their servers, which take most of the time.
 #[tokio::test]
 async fn new_users_get_recent_data_and_writes_get_connections() {
-    let Some((primary, replica)) = Node::pair().await else {
-        return;
-    };
+    let (primary, replica) = Node::pair().await;
     stuck_replica_serves_no_visitor(&primary, &replica).await;
     set_lag_holds_without_the_primary(&primary, &replica).await;
     reads_leave_half_of_the_primary_to_writes(&primary, &replica).await;
@@ -106,7 +104,7 @@ async fn reads_leave_half_of_the_primary_to_writes(primary: &Node, replica: &Nod
 }
 
 async fn replica_of_another_cluster_serves_nothing(foreign: &Node) {
-    let (own, events) = (Node::primary().await.unwrap(), Events::capture());
+    let (own, events) = (Node::primary().await, Events::capture());
     let db = replicas(&own, &[foreign], LONG);
     for _ in 0..3 {
         assert_eq!(read(&db, Position::default()).await, Primary(0));

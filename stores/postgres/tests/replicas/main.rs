@@ -47,9 +47,9 @@ struct Node {
 }
 
 impl Node {
-    /// Starts a primary with the table `notes`, or returns `None` if PostgreSQL is not installed.
-    async fn primary() -> Option<Self> {
-        let primary = Self::new(distinct_postgres(&["autovacuum=off"]).await?).await;
+    /// Starts a primary with the table `notes`.
+    async fn primary() -> Self {
+        let primary = Self::new(distinct_postgres(&["autovacuum=off"]).await).await;
         // Without the templates, a replica copies a third of the files.
         primary
             .run("UPDATE pg_database SET datistemplate = false")
@@ -58,14 +58,14 @@ impl Node {
         primary.run("DROP DATABASE template1").await;
         let table = "CREATE TABLE notes (n int PRIMARY KEY); GRANT ALL ON notes TO PUBLIC";
         primary.run(table).await;
-        Some(primary)
+        primary
     }
 
     /// Starts a primary and a replica.
-    async fn pair() -> Option<(Self, Self)> {
-        let primary = Self::primary().await?;
+    async fn pair() -> (Self, Self) {
+        let primary = Self::primary().await;
         let replica = primary.replica(&[]).await;
-        Some((primary, replica))
+        (primary, replica)
     }
 
     async fn replica(&self, settings: &[&str]) -> Self {

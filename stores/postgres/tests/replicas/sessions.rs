@@ -100,9 +100,7 @@ impl Crowd {
 
 /// Runs users with positions. As the control, users without them make 400 reads.
 async fn across_a_promotion(reads: usize, settings: ReplicasConfig) {
-    let Some((mut old, new)) = Node::pair().await else {
-        return;
-    };
+    let (mut old, new) = Node::pair().await;
     let table = "CREATE TABLE counters AS SELECT generate_series(0, 7) AS id, 0 AS n";
     old.run(table).await;
     let delayed = old.replica(&["recovery_min_apply_delay=200ms"]).await;
@@ -167,9 +165,7 @@ async fn replicas_serve_most_reads_with_the_default_wait() {
 #[tokio::test]
 #[ignore = "a measurement"]
 async fn cost_beside_a_bare_pool() -> Result<(), Error> {
-    let Some((primary, replica)) = Node::pair().await else {
-        return Ok(());
-    };
+    let (primary, replica) = Node::pair().await;
     let (db, bare) = (replicas(&primary, &[&replica], LONG), replica.pool());
     let seen = write(&db, 1).await;
     let mut ratios = Vec::new();

@@ -11,9 +11,7 @@ use super::{
 /// The cases share their servers, which take most of the time.
 #[tokio::test]
 async fn four_position_mistakes_on_one_timeline_are_avoided() {
-    let Some((primary, replica)) = Node::pair().await else {
-        return;
-    };
+    let (primary, replica) = Node::pair().await;
     let empty = async || {
         primary.run("DELETE FROM notes").await;
         replica.catches_up(&primary).await;
@@ -119,9 +117,7 @@ async fn position_inside_the_transaction_is_too_early(primary: &Node, replica: &
 
 #[tokio::test]
 async fn three_position_mistakes_at_a_promotion_are_avoided() {
-    let Some((old, new)) = Node::pair().await else {
-        return;
-    };
+    let (old, new) = Node::pair().await;
     let follower = old.replica(&[]).await;
     follower.engine.follow(&new.engine);
     new.until("SELECT count(*) = 1 FROM pg_stat_replication")

@@ -21,9 +21,7 @@ fn saga() -> Saga<i32> {
 
 #[tokio::test]
 async fn takeover_and_new_sagas_overtake_a_backlog() {
-    let Some((postgres, database)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, database) = server(&[]).await;
     let (log, admin) = (
         PostgresLog::new(&database),
         postgres.pool().get().await.unwrap(),

@@ -94,9 +94,7 @@ async fn other_keys_do_not_conflict(pool: &Pool, barrier: &Barrier) {
 
 #[tokio::test]
 async fn step_has_one_effect_and_none_after_its_undo() {
-    let Some((postgres, database)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, database) = server(&[]).await;
     let (pool, bank) = (postgres.pool(), Barrier::new(&database, "bank").unwrap());
     for level in LEVELS {
         orders(&pool, &bank, level).await;

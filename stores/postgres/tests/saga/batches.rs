@@ -21,9 +21,9 @@ use super::{config, count, empty, eventually, sqlx_pool};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-async fn server(settings: &[&str]) -> Option<(Postgres, Database)> {
-    let (postgres, database) = super::server(settings).await?;
-    Some((postgres, database.shared_connections()))
+async fn server(settings: &[&str]) -> (Postgres, Database) {
+    let (postgres, database) = super::server(settings).await;
+    (postgres, database.shared_connections())
 }
 
 fn records(log: &PostgresLog, prefix: &str, count: i32) -> Vec<Record> {
@@ -46,9 +46,7 @@ fn commits(table: &str, rows: &str) -> String {
 
 #[tokio::test]
 async fn sagas_of_a_batch_share_commits_and_keep_their_values() {
-    let Some((postgres, database)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, database) = server(&[]).await;
     let admin = postgres.pool().get().await.unwrap();
     let sqlx = Database::new(sqlx_pool(postgres.server.address(), 4));
     let sqlx = sqlx.prepared().shared_connections();
@@ -89,9 +87,7 @@ async fn sagas_of_a_batch_share_commits_and_keep_their_values() {
 
 #[tokio::test]
 async fn known_stale_and_invalid_records_affect_only_themselves() {
-    let Some((_postgres, database)) = server(&[]).await else {
-        return;
-    };
+    let (_postgres, database) = server(&[]).await;
     let log = PostgresLog::new(&database);
     let first = records(&log, "order", 4);
     log.create(&first[0], HOUR).await.unwrap();
@@ -121,9 +117,7 @@ async fn known_stale_and_invalid_records_affect_only_themselves() {
 
 #[tokio::test]
 async fn locked_row_and_dropped_leader_stop_no_other_write() {
-    let Some((postgres, database)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, database) = server(&[]).await;
     let log = PostgresLog::new(&database.time_limit(Duration::from_secs(60)));
     let records = records(&log, "order", 4);
     create_all(&log, &records).await;
@@ -157,9 +151,7 @@ async fn write_whose_batch_waits_for_a_standby_times_out() {
         "synchronous_standby_names=absent",
         "synchronous_commit=local",
     ];
-    let Some((postgres, _)) = server(&settings).await else {
-        return;
-    };
+    let (postgres, _) = server(&settings).await;
     let admin = postgres.pool().get().await.unwrap();
     let wait = "ALTER ROLE postgres SET synchronous_commit = on";
     admin.batch_execute(wait).await.unwrap();
@@ -190,9 +182,7 @@ async fn write_whose_batch_waits_for_a_standby_times_out() {
 
 #[tokio::test]
 async fn keys_of_a_batch_share_a_commit_and_stay_fenced() {
-    let Some((postgres, database)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, database) = server(&[]).await;
     database.migrate().await.unwrap();
     let store = PostgresStore::new(&database);
     let mut results = Vec::new();

@@ -47,9 +47,7 @@ async fn prepared_statements_read_no_other_sagas() {
 }
 
 async fn write_and_read(configure: fn(Database) -> Database) {
-    let Some((postgres, _)) = server(&["autovacuum=off"]).await else {
-        return;
-    };
+    let (postgres, _) = server(&["autovacuum=off"]).await;
     let (pool, admin) = (postgres.pool(), postgres.pool().get().await.unwrap());
     let database = configure(Database::new(pool.clone()));
     let log = PostgresLog::new(&database);
@@ -109,9 +107,7 @@ async fn write_and_read(configure: fn(Database) -> Database) {
 #[tokio::test]
 #[ignore = "takes a minute, and measures"]
 async fn throughput_with_a_thousand_and_a_million_ended_sagas() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let admin = postgres.pool().get().await.unwrap();
     let mut sizes = Vec::new();
     for (schema, rows) in [("few", 1000), ("many", 1_000_000)] {

@@ -40,9 +40,7 @@ async fn add_due_saga(log: &PostgresLog, id: &str) {
 #[tokio::test]
 async fn poll_finds_work_at_each_isolation_and_leaves_no_setting() {
     const CHANGED: &str = "pg_settings WHERE setting <> reset_val AND name NOT LIKE '%isolation'";
-    let Some((postgres, _)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, _) = server(&[]).await;
     let pool = pool(postgres.server.address(), 1);
     let changed = count(&pool.get().await.unwrap(), CHANGED).await;
     let log = idle_log(pool.clone()).await;
@@ -62,12 +60,8 @@ async fn poll_finds_work_at_each_isolation_and_leaves_no_setting() {
 
 #[tokio::test]
 async fn poll_works_behind_a_pooler() {
-    let Some((postgres, _)) = server(&[]).await else {
-        return;
-    };
-    let Some(pooler) = Pooler::start(&postgres).await else {
-        return;
-    };
+    let (postgres, _) = server(&[]).await;
+    let pooler = Pooler::start(&postgres).await;
     let log = idle_log(pool(pooler.server.address(), 2)).await;
     assert_eq!(claim(&log).await.unwrap(), 0);
     add_due_saga(&log, "1").await;
@@ -77,9 +71,7 @@ async fn poll_works_behind_a_pooler() {
 #[tokio::test]
 async fn server_ends_a_poll_that_waits_for_a_lock() {
     const WAITING: &str = "pg_stat_activity WHERE wait_event_type = 'Lock'";
-    let Some((postgres, _)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, _) = server(&[]).await;
     let log = idle_log(postgres.pool()).await;
     let admins = postgres.pool();
     let admin = admins.get().await.unwrap();
@@ -99,9 +91,7 @@ async fn server_ends_a_poll_that_waits_for_a_lock() {
 /// The session stands for a former primary, whose rows never change.
 #[tokio::test]
 async fn poll_does_not_trust_a_read_only_session() {
-    let Some((postgres, _)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, _) = server(&[]).await;
     let pool = pool(postgres.server.address(), 1);
     let log = idle_log(pool.clone()).await;
     let set = "SET default_transaction_read_only = on";
@@ -113,9 +103,7 @@ async fn poll_does_not_trust_a_read_only_session() {
 
 #[tokio::test]
 async fn poll_rolls_back_a_users_unfinished_transaction() {
-    let Some((postgres, _)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, _) = server(&[]).await;
     let events = Events::capture();
     let admin = postgres.pool().get().await.unwrap();
     let half = "BEGIN ISOLATION LEVEL REPEATABLE READ; INSERT INTO effects VALUES (1)";
@@ -134,9 +122,7 @@ async fn poll_rolls_back_a_users_unfinished_transaction() {
 
 #[tokio::test]
 async fn polls_of_a_runner_find_the_messages_of_an_idle_relay() {
-    let Some((postgres, database)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, database) = server(&[]).await;
     database.migrate().await.unwrap();
     let database = database.shared_connections();
     let (sender, mut deliveries) = unbounded_channel();
@@ -165,9 +151,7 @@ async fn polls_of_a_runner_find_the_messages_of_an_idle_relay() {
 /// A healthy service drops operations too: a renewal whose handler has ended, or a lease's poll.
 #[tokio::test]
 async fn dropped_operations_cause_no_warning_of_sqlx() {
-    let Some((postgres, _)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, _) = server(&[]).await;
     let round_trip = Duration::from_millis(6);
     let distance = Distance {
         round_trip,
@@ -191,9 +175,7 @@ async fn dropped_operations_cause_no_warning_of_sqlx() {
 
 #[tokio::test]
 async fn failed_poll_causes_no_warning_of_sqlx() {
-    let Some((postgres, _)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, _) = server(&[]).await;
     let admin = postgres.pool().get().await.unwrap();
     let url = format!("postgres://postgres@{}/postgres", postgres.server.address());
     let pool = PgPoolOptions::new().max_connections(1);

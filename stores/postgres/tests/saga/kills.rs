@@ -64,9 +64,7 @@ fn start_runner(postgres: &Postgres) -> Child {
 
 #[tokio::test]
 async fn sagas_survive_kills_of_runners_and_of_the_server() {
-    let Some((mut postgres, database)) = server(&[]).await else {
-        return;
-    };
+    let (mut postgres, database) = server(&[]).await;
     let mut admin = postgres.pool().get().await.unwrap();
     admin.batch_execute(CLAIMS).await.unwrap();
     let mut log = PostgresLog::new(&database);

@@ -25,22 +25,17 @@ async fn conforms(pool: impl Driver, schema: &str) {
 #[tokio::test]
 async fn log_conforms_with_each_driver_and_behind_a_pooler() {
     let level = "default_transaction_isolation=serializable";
-    let Some(postgres) = Postgres::start_with(&[level]).await else {
-        return;
-    };
+    let postgres = Postgres::start_with(&[level]).await;
     conforms(postgres.pool(), "it's \"$$\" \\").await;
     conforms(sqlx_pool(postgres.server.address(), 4), "sqlx").await;
-    if let Some(pooler) = Pooler::start(&postgres).await {
-        conforms(pool(pooler.server.address(), 16), "pooled").await;
-        conforms(sqlx_pool(pooler.server.address(), 16), "pooled sqlx").await;
-    }
+    let pooler = Pooler::start(&postgres).await;
+    conforms(pool(pooler.server.address(), 16), "pooled").await;
+    conforms(sqlx_pool(pooler.server.address(), 16), "pooled sqlx").await;
 }
 
 #[tokio::test]
 async fn saga_tables_are_optional_and_sample_rows_are_read() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let admin = postgres.pool().get().await.unwrap();
     assert_eq!(count(&admin, "pg_class WHERE relname ~ 'saga'").await, 0);
@@ -72,9 +67,7 @@ async fn saga_tables_are_optional_and_sample_rows_are_read() {
 
 #[tokio::test]
 async fn tables_of_the_first_release_work_and_are_migrated() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let admin = postgres.pool().get().await.unwrap();
     let first = include_str!("../../sql/sagas/1.sql");
     for sql in [
@@ -127,9 +120,7 @@ async fn set_level(client: &Client, level: &str) {
 
 #[tokio::test]
 async fn staged_saga_starts_once_and_only_after_a_commit() {
-    let Some((postgres, database)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, database) = server(&[]).await;
     let log = PostgresLog::new(&database);
     let sagas = spawn(empty(), &log, config());
     let saga = |id: &str, order| sagas.prepare(id, order).unwrap();

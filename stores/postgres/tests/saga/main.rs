@@ -29,14 +29,14 @@ const LEVELS: [&str; 3] = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"];
 const OPEN: &str = "mainstay.sagas WHERE status IN ('running', 'stuck')";
 
 /// Starts a server with the tables of sagas, and a table of effects.
-async fn server(settings: &[&str]) -> Option<(Postgres, Database)> {
-    let postgres = Postgres::start_with(settings).await?;
+async fn server(settings: &[&str]) -> (Postgres, Database) {
+    let postgres = Postgres::start_with(settings).await;
     let database = Database::new(postgres.pool());
     database.migrate_sagas().await.unwrap();
     let effects = "CREATE TABLE effects (saga integer, step text, change integer)";
     let client = postgres.pool().get().await.unwrap();
     client.batch_execute(effects).await.unwrap();
-    Some((postgres, database))
+    (postgres, database)
 }
 
 fn sqlx_pool(address: SocketAddr, size: u32) -> sqlx::PgPool {

@@ -24,9 +24,7 @@ fn log(pool: impl Driver, limit: Duration) -> PostgresLog {
 
 #[tokio::test]
 async fn lost_replies_neither_lose_nor_double_an_effect() {
-    let Some((postgres, _)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, _) = server(&[]).await;
     let proxy = Proxy::new(postgres.server.address()).await;
     let (address, limit) = (proxy.address(), Duration::from_secs(5));
     let participant = Participant::new(pool(address, 4), Duration::ZERO);
@@ -55,9 +53,7 @@ async fn lost_replies_neither_lose_nor_double_an_effect() {
 
 #[tokio::test]
 async fn sagas_run_while_other_work_holds_the_whole_pool() {
-    let Some((postgres, _)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, _) = server(&[]).await;
     let (address, limit) = (postgres.server.address(), Duration::from_secs(5));
     let (deadpool, sqlx) = (pool(address, 1), sqlx_pool(address, 1));
     let _held = (deadpool.get().await.unwrap(), sqlx.acquire().await.unwrap());
@@ -78,9 +74,7 @@ async fn set_standby(admin: &Client, names: &str) {
 /// The server does not wait for commits by default, so the stall also shows that the log does.
 #[tokio::test]
 async fn no_step_begins_and_nothing_piles_up_while_writes_hang() {
-    let Some((postgres, _)) = server(&["synchronous_commit=off"]).await else {
-        return;
-    };
+    let (postgres, _) = server(&["synchronous_commit=off"]).await;
     let admins = postgres.pool();
     let (admin, locker) = (admins.get().await.unwrap(), admins.get().await.unwrap());
     let (gate, shipped) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicU32::new(0)));
@@ -138,9 +132,7 @@ async fn no_step_begins_and_nothing_piles_up_while_writes_hang() {
 
 #[tokio::test]
 async fn start_waits_again_after_its_stalled_session_is_ended() {
-    let Some((postgres, database)) = server(&[]).await else {
-        return;
-    };
+    let (postgres, database) = server(&[]).await;
     let admin = postgres.pool().get().await.unwrap();
     let charges = Arc::new(AtomicU32::new(0));
     let counter = Arc::clone(&charges);
@@ -195,9 +187,7 @@ async fn cancel_two_commits(admin: &Client) {
 #[tokio::test]
 async fn write_waits_again_after_its_wait_is_cancelled() {
     let settings = ["synchronous_commit=off", "synchronous_standby_names=absent"];
-    let Some((postgres, _)) = server(&settings).await else {
-        return;
-    };
+    let (postgres, _) = server(&settings).await;
     let (events, admin) = (Events::capture(), postgres.pool().get().await.unwrap());
     let (address, limit) = (postgres.server.address(), Duration::from_secs(60));
     let logs = [

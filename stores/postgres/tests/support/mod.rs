@@ -34,20 +34,20 @@ pub(crate) struct Postgres {
 }
 
 impl Postgres {
-    /// Starts a server, or returns `None` if PostgreSQL is not installed.
-    pub(crate) async fn start() -> Option<Self> {
+    /// Starts a server.
+    pub(crate) async fn start() -> Self {
         Self::start_with(&[]).await
     }
 
     /// The same with settings, such as `deadlock_timeout=1s`.
-    pub(crate) async fn start_with(settings: &[&str]) -> Option<Self> {
-        let Engine { server, folder } = mainstay_store_tests::postgres(settings).await?;
+    pub(crate) async fn start_with(settings: &[&str]) -> Self {
+        let Engine { server, folder } = mainstay_store_tests::postgres(settings).await;
         let postgres = Self {
             server,
             _folder: folder,
         };
         postgres.accepts_connections().await;
-        Some(postgres)
+        postgres
     }
 
     /// Waits until the server has read its log and accepts connections.
@@ -111,14 +111,14 @@ pub(crate) struct Pooler {
 }
 
 impl Pooler {
-    /// Starts a pooler, or returns `None` if pgbouncer is not installed.
-    pub(crate) async fn start(postgres: &Postgres) -> Option<Self> {
+    /// Starts a pooler.
+    pub(crate) async fn start(postgres: &Postgres) -> Self {
         Self::before(postgres.server.address()).await
     }
 
     /// The same for the server at `address`.
-    pub(crate) async fn before(address: SocketAddr) -> Option<Self> {
-        let program = program("pgbouncer", &["/usr/sbin"])?;
+    pub(crate) async fn before(address: SocketAddr) -> Self {
+        let program = program("pgbouncer", &["/usr/sbin"]);
         let folder = tempfile::tempdir().unwrap();
         fs::set_permissions(folder.path(), Permissions::from_mode(0o777)).unwrap();
         let (port, to) = (free_port(), address.port());
@@ -132,9 +132,9 @@ impl Pooler {
         fs::write(&path, settings).unwrap();
         let command = Command::new(program).args([path]).not_as_root("postgres");
         let server = Server::start(command, port, folder.path().join("log")).await;
-        Some(Self {
+        Self {
             server,
             _folder: folder,
-        })
+        }
     }
 }

@@ -32,9 +32,7 @@ async fn give_up<P: Driver>(store: &PostgresStore<P>, admin: &Client, rows: &str
 
 #[tokio::test]
 async fn locked_table_takes_no_more_connections_than_the_pools() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let (admins, address) = (postgres.pool(), postgres.server.address());
     let (admin, locker) = (admins.get().await.unwrap(), admins.get().await.unwrap());
@@ -67,9 +65,7 @@ async fn locked_table_takes_no_more_connections_than_the_pools() {
 
 #[tokio::test]
 async fn stalled_standby_neither_piles_up_commits_nor_blocks_keys() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let other = PostgresStore::new(&postgres.database().await.time_limit(Duration::from_secs(1)));
     let admin = postgres.pool().get().await.unwrap();
     let database = Database::new(pool(postgres.server.address(), 3));

@@ -42,9 +42,7 @@ async fn run(transaction: &mut PgTransaction<'_>, call: Call) -> Result<String, 
 
 #[tokio::test]
 async fn transactions_of_other_drivers_finish_fence_and_stage() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let pool = sqlx_pool(postgres.server.address(), 4);
     let tables = Tables::new("it's \"$$\" \\", "$migration$%s").unwrap();
     let database = Database::new(pool.clone()).tables(tables).prepared();

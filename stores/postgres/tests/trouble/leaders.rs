@@ -15,9 +15,7 @@ const SLEEPING: &str = "pg_stat_activity WHERE wait_event = 'PgSleep'";
 
 #[tokio::test]
 async fn statements_of_a_dead_or_hanging_leader_are_ended() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = postgres.database().await;
     let admin = postgres.pool().get().await.unwrap();
     let proxy = Proxy::new(postgres.server.address()).await;
@@ -60,9 +58,7 @@ async fn statements_of_a_dead_or_hanging_leader_are_ended() {
 
 #[tokio::test]
 async fn leases_work_while_requests_use_the_whole_pool() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let pool = pool(postgres.server.address(), 2);
     let database = Database::new(pool.clone());
     database.migrate().await.unwrap();
@@ -88,9 +84,7 @@ async fn leases_work_while_requests_use_the_whole_pool() {
 
 #[tokio::test]
 async fn lease_connects_and_reconnects_while_the_pool_is_full() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let pool = pool(postgres.server.address(), 1);
     let busy = pool.get().await.unwrap();
@@ -110,9 +104,7 @@ async fn lease_connects_and_reconnects_while_the_pool_is_full() {
 
 #[tokio::test]
 async fn lease_of_sqlx_reconnects_while_the_pool_is_full() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let admin = postgres.pool().get().await.unwrap();
     let pool = super::sqlx_pool(postgres.server.address(), 1);
     let database = Database::new(pool.clone());
@@ -141,9 +133,7 @@ async fn lease_of_sqlx_reconnects_while_the_pool_is_full() {
 
 #[tokio::test]
 async fn fence_reads_the_clock_at_the_check() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let (database, pool) = (postgres.database().await, postgres.pool());
     let (admin, mut client) = (pool.get().await.unwrap(), pool.get().await.unwrap());
     let end = "UPDATE mainstay.leases SET expires_at = clock_timestamp()";

@@ -40,9 +40,7 @@ async fn connection_attempt_outlasts_its_caller_and_joins_the_pool() {
         assert_eq!(route.logins() - logins, 1);
     }
 
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let distance = Distance {
         login: Duration::from_millis(400),
@@ -56,9 +54,7 @@ async fn connection_attempt_outlasts_its_caller_and_joins_the_pool() {
 /// Otherwise each claim of a full queue would waste its connection, and the queue would stay full.
 #[tokio::test]
 async fn claim_leaves_the_queue_if_it_could_not_end_in_time() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let distance = Distance {
         round_trip: Duration::from_millis(150),
@@ -86,9 +82,7 @@ async fn claim_leaves_the_queue_if_it_could_not_end_in_time() {
 async fn handler_keeps_its_key_on_a_pool_that_stays_busy() {
     const LEASE: Duration = Duration::from_secs(6);
     static HAS_RUN: AtomicBool = AtomicBool::new(false);
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let other = PostgresStore::new(&postgres.database().await);
     let pool = pool(postgres.server.address(), 1);
     let busy = PostgresStore::new(&Database::new(pool.clone()));
@@ -162,9 +156,7 @@ async fn operations_keep_their_position_in_the_pools_queue() {
     }
 
     const QUERY: Duration = Duration::from_millis(250);
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let manager = Manager::new(config(postgres.server.address()), NoTls);
     let deadpool = Pool::builder(manager).max_size(1).build().unwrap();
@@ -200,9 +192,7 @@ async fn one_silent_connection_replaces_all_idle_ones() {
         assert!(is_served(&store, time_limit).await);
     }
 
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let route = async || Route::new(postgres.server.address(), Distance::default()).await;
     let routes = [route().await, route().await];
@@ -216,9 +206,7 @@ async fn one_silent_connection_replaces_all_idle_ones() {
 
 #[tokio::test]
 async fn only_a_claim_with_an_unconfirmed_commit_needs_a_release() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let admin = postgres.pool().get().await.unwrap();
     let pool = pool(postgres.server.address(), 1);
@@ -246,9 +234,7 @@ async fn only_a_claim_with_an_unconfirmed_commit_needs_a_release() {
 
 #[tokio::test]
 async fn timeout_names_the_pool_or_the_server() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let recorder = DebuggingRecorder::new();
     let _recording = metrics::set_default_local_recorder(&recorder);

@@ -166,9 +166,7 @@ async fn disturb(admin: &Client, proxy: &Proxy, seed: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_effect_happens_twice_and_no_request_stays_blocked() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let admin = postgres.pool().get().await.unwrap();
     let table = "CREATE TABLE charges (id bigserial PRIMARY KEY, name text NOT NULL)";

@@ -36,9 +36,7 @@ async fn serves(store: &PostgresStore, callers: usize) -> bool {
 
 #[tokio::test]
 async fn second_host_is_reached_if_the_first_is_lost() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     // A listener with a full backlog responds to nothing, like a lost host.
     let socket = TcpSocket::new_v4().unwrap();
@@ -61,9 +59,7 @@ async fn second_host_is_reached_if_the_first_is_lost() {
 
 #[tokio::test]
 async fn stalled_connection_attempt_ends_when_another_succeeds() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let route = Route::new(postgres.server.address(), Distance::default()).await;
     let pool = patient_pool(config(route.address()), 2);
@@ -81,9 +77,7 @@ async fn stalled_connection_attempt_ends_when_another_succeeds() {
 
 #[tokio::test]
 async fn one_failure_replaces_all_connections_with_its_fault() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     for fault in ["SET default_transaction_read_only = on", "DISCARD ALL"] {
         let pool = patient_pool(config(postgres.server.address()), 4);
@@ -102,9 +96,7 @@ async fn one_failure_replaces_all_connections_with_its_fault() {
 
 #[tokio::test]
 async fn claim_prepared_for_an_empty_table_uses_the_index() {
-    let Some(postgres) = Postgres::start_with(&["plan_cache_mode=force_generic_plan"]).await else {
-        return;
-    };
+    let postgres = Postgres::start_with(&["plan_cache_mode=force_generic_plan"]).await;
     postgres.database().await;
     let pool = patient_pool(config(postgres.server.address()), 1);
     on_each(&pool, "VACUUM ANALYZE mainstay.idempotency").await;

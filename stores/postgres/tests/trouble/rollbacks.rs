@@ -65,9 +65,7 @@ fn app(pool: Pool, fault: &'static str) -> Router {
 
 #[tokio::test]
 async fn success_without_its_commit_is_rejected_and_runs_again() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let admin = postgres.pool().get().await.unwrap();
     admin

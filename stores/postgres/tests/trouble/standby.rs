@@ -14,9 +14,7 @@ const STALLED: &str = "pg_stat_activity WHERE wait_event = 'SyncRep'";
 #[tokio::test]
 async fn result_is_not_replayed_until_the_standby_has_it() {
     for ending in ["pg_terminate_backend", "pg_cancel_backend", "restart"] {
-        let Some(mut primary) = postgres(&["synchronous_standby_names=*"]).await else {
-            return;
-        };
+        let mut primary = postgres(&["synchronous_standby_names=*"]).await;
         let mut standby = primary.replica(&[]).await;
         let pool = pool(primary.server.address(), 8);
         let database = Database::new(pool.clone());

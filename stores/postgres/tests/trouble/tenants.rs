@@ -68,9 +68,7 @@ impl Tenants {
 
 #[tokio::test]
 async fn keys_leases_and_messages_stay_with_their_tenant() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let tenants = Tenants::create(&postgres).await;
     let database = Database::new(tenants.clone()).time_limit(HOUR);
 
@@ -118,9 +116,7 @@ async fn keys_leases_and_messages_stay_with_their_tenant() {
 /// The log's dedicated connection was not set up by the caller's hooks.
 #[tokio::test]
 async fn caller_reads_sagas_only_on_a_connection_of_the_pool() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await.migrate_sagas().await.unwrap();
     let pool = pool(postgres.server.address(), 1);
     let log = PostgresLog::new(&Database::new(pool.clone()));

@@ -21,9 +21,7 @@ async fn charge(client: &mut Client, level: IsolationLevel) -> Transaction<'_> {
 
 #[tokio::test]
 async fn one_transaction_commits_for_a_key_at_each_level() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let (store, pool) = (
         PostgresStore::new(&postgres.database().await),
         postgres.pool(),
@@ -97,9 +95,7 @@ async fn one_transaction_commits_for_a_key_at_each_level() {
 #[tokio::test]
 async fn rollback_to_a_savepoint_does_not_undo_a_rejection() {
     const INSERT: &str = "INSERT INTO charges DEFAULT VALUES";
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let database = postgres.database().await;
     let (store, fence) = (PostgresStore::new(&database), Fence::new(&database, "a"));
     let (claim, stale) = (claim(), FencingToken::from_number(1).unwrap());

@@ -30,9 +30,7 @@ async fn send(client: &Client, sql: &str, values: &[(&(dyn ToSql + Sync), Type)]
 
 #[tokio::test]
 async fn process_of_the_first_release_works_beside_a_new_one() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let admin = postgres.pool().get().await.unwrap();
     for sql in [
         include_str!("../formats/first_release.sql"),
@@ -194,9 +192,7 @@ async fn share_the_outbox(old: &Client, database: &Database, pool: &Pool) {
 
 #[tokio::test]
 async fn files_that_were_applied_by_hand_are_only_checked() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let admin = postgres.pool().get().await.unwrap();
     for sql in [
         "CREATE SCHEMA mainstay",

@@ -34,9 +34,7 @@ async fn lease_is_granted_beside_the_pool<P: Driver>(database: &Database<P>, nam
 
 #[tokio::test]
 async fn deadpool_0_15_stores_keys_and_keeps_leases() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let config = config(postgres.server.address());
     let manager = deadpool_postgres_0_15::Manager::new(config, tokio_postgres::NoTls);
     let pool = deadpool_postgres_0_15::Pool::builder(manager).max_size(1);
@@ -58,9 +56,7 @@ async fn deadpool_0_15_stores_keys_and_keeps_leases() {
 
 #[tokio::test]
 async fn transactions_of_sqlx_0_9_finish_fence_and_stage() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let pool = newer_sqlx_pool(&postgres, 1);
     let database = Database::new(pool.clone());
     database.migrate().await.unwrap();
@@ -110,9 +106,7 @@ async fn transactions_of_sqlx_0_9_finish_fence_and_stage() {
 /// A `BEGIN` that the driver does not track is what a cancelled `begin` of `sqlx` 0.8 leaves.
 #[tokio::test]
 async fn connection_lent_inside_a_transaction_is_reported() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let logs = Events::capture();
     let database = Database::new(newer_sqlx_pool(&postgres, 1));
     database.migrate().await.unwrap();
@@ -164,9 +158,7 @@ async fn unfinished_transaction_of_a_user_is_rolled_back() {
         }
     }
 
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     postgres.database().await;
     let logs = Events::capture();
     let admin = postgres.pool().get().await.unwrap();
@@ -196,9 +188,7 @@ async fn unfinished_transaction_of_a_user_is_rolled_back() {
 
 #[tokio::test]
 async fn rows_of_a_lent_transaction_outlast_a_failed_operation() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let (logs, admin) = (Events::capture(), postgres.pool().get().await.unwrap());
     admin.batch_execute("CREATE TABLE rows ()").await.unwrap();
     let pool = sqlx_pool(postgres.server.address(), 1);

@@ -24,7 +24,6 @@ pub(crate) fn claim() -> Claim {
 /// Starts a replica of the server at `port`, and waits until it has all data.
 pub(crate) async fn replica_of(port: u16) -> Engine {
     let replica = redis(&["--replicaof", "127.0.0.1", &port.to_string()]).await;
-    let replica = replica.expect("the primary was started");
     let is_up = async || {
         tell(&replica, "INFO replication")
             .await

@@ -26,9 +26,7 @@ const POOL_TIMEOUT: &str = "503";
 
 #[tokio::test]
 async fn blocked_pool_charges_each_order_once() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let server = postgres.server.address();
     join_all(DRIVERS.map(async |driver| {
         tokio::join!(
@@ -43,12 +41,8 @@ async fn blocked_pool_charges_each_order_once() {
 /// The pooler has fewer connections than the program, so a client's connection changes often.
 #[tokio::test]
 async fn surge_behind_pgbouncer_charges_each_order_once() {
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
-    let Some(pooler) = Pooler::start(&postgres).await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
+    let pooler = Pooler::start(&postgres).await;
     let shop = Shop::open_behind(&pooler, postgres.server.address()).await;
     let clients = shop.pay(0..300, Duration::from_millis(2));
     shop.assert_one_charge_each(clients, 300).await;
@@ -96,9 +90,7 @@ async fn long_overload_charges_each_order_once() {
     if !is_thorough() {
         return;
     }
-    let Some(postgres) = Postgres::start().await else {
-        return;
-    };
+    let postgres = Postgres::start().await;
     let server = postgres.server.address();
     join_all(DRIVERS.map(async |driver| {
         tokio::join!(
