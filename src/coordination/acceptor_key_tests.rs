@@ -17,7 +17,7 @@ enum Stage {
     Serving {
         promised: Option<Ballot>,
         released: Option<Ballot>,
-        candidate: Option<u64>,
+        candidate: Option<Candidate>,
         lease: Option<(Ballot, Duration)>,
     },
     Failed,
@@ -45,7 +45,7 @@ impl Acceptor {
             promised,
             released,
             // A candidate matters only until the promise is above it.
-            candidate: candidate.filter(|counter| promised.is_none_or(|it| it.counter <= *counter)),
+            candidate: candidate.filter(|it| promised.is_none_or(|by| by.counter <= it.counter)),
             // Every handler first drops a lease that has ended.
             lease: lease
                 .filter(|lease| now < lease.until)
