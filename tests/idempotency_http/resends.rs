@@ -166,7 +166,8 @@ async fn resent_keys_do_not_hide_an_outage_that_lasts() {
         StatusCode::SERVICE_UNAVAILABLE,
         StatusCode::INTERNAL_SERVER_ERROR,
     ] {
-        for (breaker, most) in [(BreakerConfig::default(), 200), (textbook(), 10)] {
+        // The lower bounds hold because a circuit needs failed attempts to open.
+        for (breaker, expected) in [(BreakerConfig::default(), 10..=200), (textbook(), 2..=10)] {
             let stack = Stack::client("bank").breaker(breaker).build().unwrap();
             let client = stack.service(bank(status, Duration::ZERO..Duration::MAX));
             let orders = (0..400).map(async |order| {
@@ -179,13 +180,26 @@ async fn resent_keys_do_not_hide_an_outage_that_lasts() {
                 u32::from(was_sent)
             });
             let blocked_keys: u32 = join_all(orders).await.into_iter().sum();
-            assert!(blocked_keys <= most, "{status}: {blocked_keys}");
+            assert!(expected.contains(&blocked_keys), "{status}: {blocked_keys}");
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn resent_keys_do_not_overtake_a_probe_that_fails_slowly() {
+    let blocked_keys = keys_blocked_by_slow_failures(1023 * MS).await;
+    assert!((10..=300).contains(&blocked_keys), "{blocked_keys}");
+}
+
+/// After exactly a second, each resend competes with a new order for the probe slot.
+#[tokio::test(start_paused = true)]
+async fn circuit_keeps_most_keys_out_if_resends_compete() {
+    let blocked_keys = keys_blocked_by_slow_failures(SECOND).await;
+    assert!((10..=300).contains(&blocked_keys), "{blocked_keys}");
+}
+
+/// Sends 600 orders five times each, `pause` apart. Returns the number that reached the server.
+async fn keys_blocked_by_slow_failures(pause: Duration) -> u32 {
     let pay = async || {
         sleep(2500 * MS).await;
         StatusCode::INTERNAL_SERVER_ERROR
@@ -202,13 +216,11 @@ async fn resent_keys_do_not_overtake_a_probe_that_fails_slowly() {
             drop(client.clone().oneshot(payment(order)).await);
             // An open circuit rejects a call at once.
             was_sent |= !began.elapsed().is_zero();
-            // After exactly a second, each resend would compete with a new order for the slot.
-            sleep(1023 * MS).await;
+            sleep(pause).await;
         }
         u32::from(was_sent)
     });
-    let blocked_keys: u32 = join_all(orders).await.into_iter().sum();
-    assert!(blocked_keys <= 300, "{blocked_keys}");
+    join_all(orders).await.into_iter().sum()
 }
 
 #[tokio::test(start_paused = true)]

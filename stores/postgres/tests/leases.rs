@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mainstay::coordination::{AcquireError, FencingToken, LeaseStore as _, Timing, TimingConfig};
 use mainstay_postgres::{Database, Error, Fence, PostgresLease};
-use mainstay_store_tests::{Candidates, Stopwatch, campaign, is_thorough, rounds};
+use mainstay_store_tests::{Candidates, Stopwatch, campaign, rounds};
 use support::{Postgres, pool};
 use tokio::time::sleep;
 
@@ -120,12 +120,21 @@ async fn tokens_are_exhausted_at_the_largest_bigint() {
     }
 }
 
+/// The poll interval is derived from the ttl. With a long one, the bound leaves 6 s to spare.
 #[tokio::test(flavor = "multi_thread")]
 async fn released_lease_is_taken_over_soon() {
+    check_takeover_after_release(40 * TTL).await;
+}
+
+/// This bound needs idle cores, so the step `real-time` runs the test.
+#[tokio::test(flavor = "multi_thread")]
+async fn released_short_lease_is_taken_over_soon() {
+    check_takeover_after_release(TTL).await;
+}
+
+async fn check_takeover_after_release(ttl: Duration) {
     let postgres = Postgres::start().await;
     let database = postgres.database().await;
-    // The poll interval is derived from the ttl. With a long one, the bound leaves 6 s to spare.
-    let ttl = if is_thorough() { TTL } else { 40 * TTL };
     let timing = Timing::new(TimingConfig::default().ttl(ttl)).unwrap();
     let mut first = lease(&database, "a").timing(timing);
     let mut second = lease(&database, "a").timing(timing);

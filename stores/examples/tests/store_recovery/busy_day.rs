@@ -7,7 +7,8 @@
 //!
 //! Each run is called a day. The first days have long timeouts, so that no call may fail. The
 //! others have the default timeouts, which a busy machine can reach. There, a call may fail only
-//! after it has really waited that long, and only if the direct users have not overtaken it.
+//! after it has really waited that long, and only if the direct users have not overtaken it. Every
+//! day lasts until each kind of call has succeeded, so that timeouts alone cannot pass the test.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -62,7 +63,7 @@ END $$;
 CREATE TRIGGER witness AFTER INSERT OR UPDATE OR DELETE ON mainstay.idempotency
     FOR EACH ROW EXECUTE FUNCTION witness()";
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Call {
     Write,
     Read,
@@ -93,6 +94,14 @@ impl Call {
     }
 }
 
+/// The end of a call that is no violation.
+#[derive(Debug)]
+enum Outcome {
+    Succeeded,
+    /// The call failed after it had waited for as long as a default timeout.
+    TimedOut,
+}
+
 /// The timeouts of the idempotency layer and of its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Timeouts {
@@ -109,6 +118,7 @@ struct Day<P> {
     app: Router,
     direct_calls: AtomicU64,
     is_over: AtomicBool,
+    without_success: Mutex<BTreeSet<Call>>,
     violations: Mutex<BTreeSet<String>>,
 }
 
@@ -170,6 +180,7 @@ impl<P: TenantPool> Day<P> {
             store,
             direct_calls: AtomicU64::new(0),
             is_over: AtomicBool::new(false),
+            without_success: Mutex::new(Call::ALL.into()),
             violations: Mutex::default(),
         })
     }
@@ -187,14 +198,20 @@ impl<P: TenantPool> Day<P> {
             }
         }
         users.join_all().await;
-        let violations = self.violations.lock().unwrap();
+        let mut violations = self.violations.lock().unwrap();
+        for call in self.without_success.lock().unwrap().iter() {
+            violations.insert(format!("{call:?} never succeeded"));
+        }
         let day = format!("pool of {}, {:?} timeouts", self.size, self.timeouts);
         let named = |text| format!("{driver}, {day}: {text}");
         violations.iter().map(named).collect()
     }
 
     async fn use_pool(self: Arc<Self>) {
-        while self.direct_calls.fetch_add(1, Relaxed) < DIRECT_USERS * ROUNDS {
+        let began = Instant::now();
+        let awaits_success =
+            || !self.without_success.lock().unwrap().is_empty() && began.elapsed() < LIMIT;
+        while self.direct_calls.fetch_add(1, Relaxed) < DIRECT_USERS * ROUNDS || awaits_success() {
             assert_eq!(self.pool.clone().query().await.unwrap(), "0");
         }
         self.is_over.store(true, Relaxed);
@@ -216,16 +233,19 @@ impl<P: TenantPool> Day<P> {
             let before = self.direct_calls.load(Relaxed);
             let began = Instant::now();
             let result = match self.call(call).await {
-                Err(_) if self.may_time_out(began, TIME_LIMIT) => Ok(()),
+                Err(_) if self.may_time_out(began, TIME_LIMIT) => Ok(Outcome::TimedOut),
                 result => result,
             };
+            if matches!(result, Ok(Outcome::Succeeded)) {
+                self.without_success.lock().unwrap().remove(&call);
+            }
             let rounds = (self.direct_calls.load(Relaxed) - before) / DIRECT_USERS;
             // Only on a single connection are the direct users held up by a slow statement of ours.
             let is_in_line = self.size == 1 && !matches!(call, Call::Read);
             let violation = match result {
                 Err(error) => format!("{call:?} failed: {error}"),
-                Ok(()) if is_in_line && rounds > call.loans() + 2 => format!("{call:?} starved"),
-                Ok(()) => {
+                Ok(_) if is_in_line && rounds > call.loans() + 2 => format!("{call:?} starved"),
+                Ok(_) => {
                     // Reads do not wait for the primary's pool, and would use a whole processor.
                     if matches!(call, Call::Read) {
                         sleep(Duration::from_millis(100)).await;
@@ -242,26 +262,28 @@ impl<P: TenantPool> Day<P> {
         self.timeouts == Timeouts::Default && began.elapsed() >= limit
     }
 
-    async fn call(&self, call: Call) -> Result<(), BoxError> {
+    async fn call(&self, call: Call) -> Result<Outcome, BoxError> {
         let claim = claim();
         match call {
-            Call::Write => is_own(&P::write(self.servers.clone()).await?),
-            Call::Read => is_own(&P::read(self.servers.clone()).await?),
+            Call::Write => is_own(&P::write(self.servers.clone()).await?)?,
+            Call::Read => is_own(&P::read(self.servers.clone()).await?)?,
             Call::Result => {
                 self.store.claim(&claim).await?;
                 let result = Stored::Record("paid".into());
-                Ok(self.store.finish(&claim, result).await.map(drop)?)
+                self.store.finish(&claim, result).await.map(drop)?;
             }
             Call::Release => {
                 self.store.claim(&claim).await?;
-                Ok(self.store.release(&claim).await.map(drop)?)
+                self.store.release(&claim).await.map(drop)?;
             }
-            Call::Payment => self.pay().await,
+            Call::Payment => return self.pay().await,
         }
+        Ok(Outcome::Succeeded)
     }
 
-    async fn pay(&self) -> Result<(), BoxError> {
+    async fn pay(&self) -> Result<Outcome, BoxError> {
         let key: u64 = rand::random();
+        let mut was_slow = false;
         for expected in [StatusCode::INTERNAL_SERVER_ERROR, StatusCode::OK] {
             let request = Request::post("/")
                 .header("idempotency-key", key)
@@ -269,15 +291,16 @@ impl<P: TenantPool> Day<P> {
             let began = Instant::now();
             let response = self.app.clone().oneshot(request.body(Body::empty())?);
             let status = response.await?.status();
-            if self.may_time_out(began, CLAIM_WAIT) {
+            was_slow |= self.may_time_out(began, CLAIM_WAIT);
+            if status != expected && was_slow {
                 // The claim or its release may have timed out, so the state of the key is unknown.
-                return Ok(());
+                return Ok(Outcome::TimedOut);
             }
             if status != expected {
                 return Err(format!("{status} in place of {expected}").into());
             }
         }
-        Ok(())
+        Ok(Outcome::Succeeded)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The README's production set-up charges each order once, although its pool is exhausted.
 //!
 //! The short test blocks the queries with a lock and waits for events, so the speed of the machine
-//! does not matter. The long test sends steady traffic, and needs `MAINSTAY_THOROUGH=1`.
+//! does not matter. The long test sends steady traffic, and runs only with `--ignored`.
 
 mod program;
 mod shop;
@@ -10,7 +10,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
-use mainstay_store_tests::is_thorough;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
@@ -86,10 +85,8 @@ async fn shutdown_with_blocked_queries(server: SocketAddr, driver: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow: `.ci/run store-seeds` runs it"]
 async fn long_overload_charges_each_order_once() {
-    if !is_thorough() {
-        return;
-    }
     let postgres = Postgres::start().await;
     let server = postgres.server.address();
     join_all(DRIVERS.map(async |driver| {
