@@ -15,6 +15,7 @@ timed_tests=(
     lease_ends_although_the_leader_of_the_cluster_died_too
     long_outage_gets_few_attempts_without_a_long_gap
     one_put_turns_a_switch_in_three_processes
+    released_short_lease_is_taken_over_soon
 )
 skip_timed=("${timed_tests[@]/#/--skip=}" --skip=three_processes_admit_the_limit --skip=every_part_comes_back)
 
@@ -251,11 +252,11 @@ step_packages() {
     CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/pages python3 .ci/packages.py "$scratch/packages"
 }
 
-# Only this crate gets the cfg, so the dependencies of `cargo test` are used as they are.
+# Only this crate gets the cfg, so the dependencies of `cargo test` are used as they are. Only loom is optimised.
 step_loom() {
     local binary
     binary=$(cargo rustc --locked --lib --profile test --message-format json-render-diagnostics \
-        -- --cfg mainstay_loom | grep -oP '"executable":"\K[^"]+')
+        --config=profile.dev.package.loom.opt-level=2 -- --cfg mainstay_loom | grep -oP '"executable":"\K[^"]+')
     LOOM_MAX_PREEMPTIONS=2 tested "$binary" loom_
 }
 
@@ -370,6 +371,7 @@ step_seeds() {
 step_store-seeds() {
     export MAINSTAY_THOROUGH=1
     test_others --no-fail-fast -- "${skip_timed[@]}"
+    test_others --test trouble -- --ignored long_overload_charges_each_order_once
 }
 
 step_real-time() {

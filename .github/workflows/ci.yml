@@ -44,6 +44,7 @@ jobs:
       - run: .ci/run lints
       - run: .ci/run test
       - run: .ci/run loom
+      - run: .ci/run keys
 
   stores:
     runs-on: ubuntu-24.04

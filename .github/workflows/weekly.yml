@@ -29,7 +29,6 @@ jobs:
           - deployments
           - feature-pairs
           - fuzz
-          - keys
           - kubernetes
           - linearizability
           - mutants

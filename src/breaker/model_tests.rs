@@ -18,6 +18,7 @@ use crate::breaker::permit::Permit;
 use crate::breaker::policy::Policy;
 use crate::breaker::state::Transition;
 use crate::breaker::{BreakerConfig, Cancelled, OnPushback, Rule, State, Window};
+use crate::test_util::short_or;
 
 use model::{Call, Mode, Model};
 
@@ -49,7 +50,8 @@ impl Drop for Seed {
 fn random_schedules_match_the_model() {
     let only = std::env::var("MAINSTAY_SEED").ok();
     let only = only.map(|seed| seed.parse::<u64>().expect("a number"));
-    let seeds = only.map_or(0..SCHEDULES, |seed| seed..seed + 1);
+    let schedules = short_or(500, SCHEDULES);
+    let seeds = only.map_or(0..schedules, |seed| seed..seed + 1);
     let mut in_outage = 0;
     let mut states = std::collections::HashMap::<State, u64>::new();
     for seed in seeds {
@@ -71,10 +73,10 @@ fn random_schedules_match_the_model() {
     if only.is_none() {
         // The schedules must reach every state often.
         assert!(
-            State::ALL.iter().all(|state| states[state] > SCHEDULES),
+            State::ALL.iter().all(|state| states[state] > schedules),
             "{states:?}"
         );
-        assert!(in_outage > SCHEDULES, "{in_outage}");
+        assert!(in_outage > schedules, "{in_outage}");
     }
 }
 

@@ -98,3 +98,14 @@ pub(crate) fn rounds(all: u64) -> u64 {
         all / 10
     }
 }
+
+/// Returns `long` if `MAINSTAY_LONG` or `MAINSTAY_THOROUGH` is set, and otherwise `short`.
+#[cfg(test)]
+pub(crate) fn short_or<T>(short: T, long: T) -> T {
+    let is_set = |name| std::env::var_os(name).is_some();
+    if is_set("MAINSTAY_LONG") || is_set("MAINSTAY_THOROUGH") {
+        long
+    } else {
+        short
+    }
+}

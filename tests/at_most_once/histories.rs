@@ -14,7 +14,7 @@ use crate::caller::{client, reports_nothing_happened, request};
 use crate::handler::{ChargeLog, Handlers, Random};
 use crate::network::Network;
 use crate::server::{Server, ServerConfig};
-use crate::support::{runtime, seeds};
+use crate::support::{runtime, seeds, short_or};
 
 const PAYMENTS: u64 = 6;
 
@@ -128,7 +128,7 @@ async fn history(seed: u64) {
 
 #[test]
 fn payments_are_charged_once_and_reported_correctly() {
-    for seed in seeds(0..300) {
+    for seed in seeds(0..short_or(30, 300)) {
         runtime().block_on(history(seed));
     }
 }

@@ -10,7 +10,7 @@ use crate::fixtures::{
     Act, Fleet, Replica, WORKS, boxed, ejected, get, in_turn, paced, pool, respond, stack,
 };
 use crate::scenario::SplitMix;
-use crate::support::{MS, SECOND};
+use crate::support::{MS, SECOND, few_of};
 
 #[tokio::test(start_paused = true)]
 async fn quota_of_one_caller_ejects_no_replica() {
@@ -81,13 +81,13 @@ async fn lasting_cancellations_in_a_tier_cause_a_failover() {
 
 #[tokio::test(start_paused = true)]
 async fn requests_that_fail_everywhere_cause_no_failover() {
-    for (near, share, attempts, act) in [
+    for (near, share, attempts, act) in few_of([
         (2, 0.05, 3, Act::Status(500)),
         (2, 0.1, 3, Act::Unavailable(5)),
         (3, 0.1, 3, Act::Hangs),
         (1, 0.3, 3, Act::Status(500)),
         (2, 0.25, 1, Act::Status(500)),
-    ] {
+    ]) {
         let mut rng = SplitMix(1);
         let is_broken: Vec<_> = (0..2000).map(|_| rng.chance(share)).collect();
         let endpoints = (0..=near).map(|number| {

@@ -20,7 +20,7 @@ use tower::{ServiceExt, service_fn};
 
 use crate::fixtures::{Act, is_degraded, respond};
 use crate::scenario::SplitMix;
-use crate::support::{MS, SECOND, runtime, seeds};
+use crate::support::{MS, SECOND, runtime, seeds, short_or};
 
 type Tokens = StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>;
 type Replica = BoxCloneSyncService<Request<String>, Response<Tokens>, io::Error>;
@@ -205,7 +205,7 @@ async fn live_through(seed: u64) {
 
 #[test]
 fn balancer_recovers_fully_after_each_healthy_period() {
-    for seed in seeds(0..4) {
+    for seed in seeds(0..short_or(1, 4)) {
         runtime().block_on(live_through(seed));
     }
 }

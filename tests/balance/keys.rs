@@ -11,7 +11,7 @@ use tower::{ServiceExt, service_fn};
 use crate::fixtures::{
     Act, Client, Fleet, Pool, WORKS, boxed, failed, get, in_flight, in_turn, paced, pool, stack,
 };
-use crate::support::{MS, SECOND};
+use crate::support::{MS, SECOND, few_of};
 
 fn key(request: &Request<String>) -> Option<String> {
     Some(request.body().clone()).filter(|key| !key.is_empty())
@@ -128,7 +128,7 @@ async fn keys_of_a_dead_endpoint_spread_and_no_other_moves() {
 
 #[tokio::test(start_paused = true)]
 async fn keys_skip_dead_endpoints_that_are_not_ejected() {
-    for (count, act) in [(3, Act::Refuses), (6, Act::Status(500)), (4, Act::Hangs)] {
+    for (count, act) in few_of([(3, Act::Refuses), (6, Act::Status(500)), (4, Act::Hangs)]) {
         let fleet = Fleet::new(vec![WORKS; count]);
         let client = stack(&fleet.pool().by_key(key), 1);
         let before = owners(&client, 200).await;

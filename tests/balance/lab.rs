@@ -17,7 +17,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt, service_fn};
 
 use crate::scenario::{Fault, Scenario, SplitMix};
-use crate::support::{MS, SECOND, runtime, seeds};
+use crate::support::{MS, SECOND, runtime, seeds, short_or};
 
 /// A request is the seed of its call, so that it takes equally long with each balancer.
 type Transport = BoxCloneSyncService<u64, (), BoxError>;
@@ -275,7 +275,7 @@ fn worse_than_random(scenarios: u64) -> u64 {
 
 #[test]
 fn first_generated_scenarios_are_no_worse_than_random() {
-    assert_eq!(worse_than_random(4), 0);
+    assert_eq!(worse_than_random(short_or(1, 4)), 0);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::fixtures::{
     Act, Client, Fleet, Replica, WORKS, boxed, ejected, failed, get, in_turn, paced, pool, respond,
     stack,
 };
-use crate::support::{Events, MS, SECOND};
+use crate::support::{Events, MS, SECOND, few_of};
 
 async fn burst(client: &Client, calls: u32) -> Vec<Option<usize>> {
     join_all((0..calls).map(|key| get(client, key))).await
@@ -71,7 +71,7 @@ async fn quiet_client_keeps_avoiding_a_dead_endpoint() {
 async fn rare_bursts_lose_no_calls_to_endpoints_that_stay_dead() {
     let shapes = [(2, 1, 1), (6, 4, 4), (3, 3, 1)];
     let cases = [Act::Refuses, Act::Hangs].map(|act| shapes.map(|shape| (act, shape)));
-    for (act, (endpoints, first_tier, dead)) in cases.concat() {
+    for (act, (endpoints, first_tier, dead)) in few_of(cases.concat()) {
         let fleet = Fleet::new(vec![WORKS; endpoints]);
         let client = stack(&fleet.tiers(first_tier), 3);
         paced(&client, 50, 5).await;
@@ -162,7 +162,7 @@ fn limited(number: usize, wrong: usize, check: Act) -> Endpoint<Replica> {
 
 #[tokio::test(start_paused = true)]
 async fn wrong_checks_lose_no_calls_near_the_capacity() {
-    for check in [Act::Status(500), Act::Refuses, Act::Hangs, Act::Status(503)] {
+    for check in few_of([Act::Status(500), Act::Refuses, Act::Hangs, Act::Status(503)]) {
         for wrong in [3, 5, 9, 10] {
             let pool = pool((0..10).map(|number| limited(number, wrong, check)));
             let client = stack(&pool, 1);

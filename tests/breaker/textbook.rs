@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use tower::service_fn;
 
 use super::*;
-use crate::support::{MS, rounds, runtime, seeds};
+use crate::support::{MS, rounds, runtime, seeds, short_or};
 
 /// All times of the model are in milliseconds.
 const LEASE: u64 = 30_000;
@@ -241,7 +241,7 @@ async fn compare(rng: &Rng) -> u32 {
 
 #[test]
 fn textbook_breaker_decides_as_its_model() {
-    let (histories, mut transitions) = (rounds(5000), 0);
+    let (histories, mut transitions) = (short_or(50, rounds(5000)), 0);
     let mut seeds = seeds(0..histories);
     for seed in &mut seeds {
         let rng = Rng::seeded(seed);

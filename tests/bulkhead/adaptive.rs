@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
 
-use crate::support::{MS, Metrics, SECOND, seeds};
+use crate::support::{MS, Metrics, SECOND, seeds, short_or};
 
 fn config() -> BulkheadConfig {
     BulkheadConfig::from(100).adaptive(true)
@@ -121,7 +121,7 @@ async fn open_streams_cannot_keep_the_limit_low() {
 
 #[tokio::test(start_paused = true)]
 async fn changing_limit_loses_no_permit() {
-    for seed in seeds(0..5) {
+    for seed in seeds(0..short_or(1, 5)) {
         let layer = BulkheadLayer::new("peer", config().queue(20)).unwrap();
         let (rng, workers) = (Rng::seeded(seed), Semaphore::new(5));
         let service = layer.layer(service_fn(|status| {

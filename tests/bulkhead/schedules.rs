@@ -15,7 +15,7 @@ use tower::BoxError;
 use crate::fixtures::{
     PANICS_IN_CALL, PANICS_IN_FUTURE, Response, TestBulkhead, TestResult, WithPermit, poll,
 };
-use crate::support::seeds;
+use crate::support::{seeds, short_or};
 
 const SCHEDULES: u64 = 10_000;
 const STEPS: u32 = 50;
@@ -334,7 +334,7 @@ fn read(polled: Poll<Result<(u32, Permit), BoxError>>) -> End {
 
 #[tokio::test(start_paused = true)]
 async fn random_schedules_match_the_model() {
-    for seed in seeds(0..SCHEDULES) {
+    for seed in seeds(0..short_or(500, SCHEDULES)) {
         let mut schedule = Schedule::new(seed);
         for key in 0..STEPS {
             schedule.step(key).await;

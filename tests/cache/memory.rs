@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
 use crate::fixtures::{self, HOUR, MINUTE};
-use crate::support::{SECOND, full, runtime};
+use crate::support::{SECOND, few_of, full, runtime};
 use crate::web::{FRESH, Web, config, headers, http, request, response};
 
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ async fn dead_entries_never_push_out_live_ones() {
     use Death::{Expiry, Invalidation, NeverStored, NewVary, Write};
     let limits = [config().capacity(60_000), config().entries(15)];
     for death in [Write, Invalidation, NewVary, Expiry, NeverStored] {
-        for limit in limits.clone() {
+        for limit in few_of(limits.clone()) {
             let web = Web::new(http(limit.stale_if_error(HOUR)).shared(), FRESH);
             for page in 0..10 {
                 web.get(&format!("/{page}"), "").await;
@@ -101,13 +101,13 @@ fn real_memory_is_within_a_quarter_of_the_capacity() {
         println!("{text}");
         return assert!(text.contains(" 1 passed"), "{output:?}");
     }
-    for (fields, body, urls, has_url) in [
+    for (fields, body, urls, has_url) in few_of([
         (0, 10, u32::MAX, false),
         (4, 100, u32::MAX, true),
         (25, 100, u32::MAX, true),
         (4, 100, 3, false),
         (4, 20_000, u32::MAX, false),
-    ] {
+    ]) {
         let lines: Vec<_> = (0..fields).map(|n| format!("x-field-{n}: text")).collect();
         let lines = format!("{FRESH}\n{}", lines.join("\n"));
         let origin = service_fn(move |request: Request<String>| {

@@ -26,7 +26,7 @@ use crate::clients::stack_with;
 use crate::fixtures::HOUR;
 use crate::random_users::pick;
 use crate::site::{Page, TOO_LONG, site};
-use crate::support::{MS, rounds, seeds};
+use crate::support::{MS, rounds, seeds, short_or};
 use crate::web::{HttpCache, config, headers, http};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -305,7 +305,7 @@ async fn run(seed: u64, sources: &mut BTreeMap<String, u32>) {
 
 #[test]
 fn cache_changes_no_response_except_for_allowed_staleness() {
-    let (mut seeds, mut sources) = (seeds(0..rounds(240)), BTreeMap::new());
+    let (mut seeds, mut sources) = (seeds(0..short_or(8, rounds(240))), BTreeMap::new());
     for seed in &mut seeds {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().build().unwrap();

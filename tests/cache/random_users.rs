@@ -12,7 +12,7 @@ use mainstay::Rng;
 use mainstay::cache::CacheStatus;
 use tokio::time::{Instant, sleep};
 
-use crate::support::{MS, SECOND, full, rounds, runtime, seeds};
+use crate::support::{MS, SECOND, full, rounds, runtime, seeds, short_or};
 use crate::web::{Reply, Web, config, headers, http, response};
 
 const TTL: u32 = 2;
@@ -173,7 +173,7 @@ fn check(call: &Call, from: &Served, all: &[Served], is_shared: bool) -> bool {
 
 #[test]
 fn no_response_reaches_a_request_that_may_not_have_it() {
-    let (mut seeds, runtime) = (seeds(0..rounds(1500)), runtime());
+    let (mut seeds, runtime) = (seeds(0..short_or(30, rounds(1500))), runtime());
     let (mut reused, mut across, mut stale, mut shared) = (0, 0, 0, 0);
     for seed in &mut seeds {
         let (rng, is_shared) = (Rng::seeded(seed), seed % 2 == 0);

@@ -22,7 +22,7 @@ use tower::{BoxError, Layer, ServiceExt};
 use crate::fixtures::{CallResult, Request, Response, TestLayer, TextCapture, layer_of};
 use crate::history_log::{BODIES, Effect, HistoryLog, KEYS, TENANTS, claim_of};
 use crate::map_store::{Fault, MapStore, Node, Op};
-use crate::support::{SECOND, rounds, runtime, seeds};
+use crate::support::{SECOND, rounds, runtime, seeds, short_or};
 
 const HISTORIES: u64 = 10_000;
 const LEASE: Duration = Duration::from_secs(10);
@@ -340,7 +340,7 @@ fn random_histories_keep_all_guarantees() {
     // Uses two threads. Histories do not share state.
     std::thread::scope(|threads| {
         let play = |worker| {
-            for seed in seeds(0..rounds(HISTORIES)) {
+            for seed in seeds(0..short_or(HISTORIES / 100, rounds(HISTORIES))) {
                 if seed % 2 == worker {
                     runtime().block_on(History::new(seed).run());
                 }

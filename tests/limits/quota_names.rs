@@ -10,7 +10,7 @@ use mainstay::quota::{QuotaConfig, QuotaHandle, QuotaLayer, Rate};
 use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::support::{MS, SECOND, rejection, seeds};
+use crate::support::{MS, SECOND, rejection, seeds, short_or};
 use crate::{Client, Peer, Request, response, timed};
 
 /// The headers of a limit, from its name, its remaining requests and the seconds until its reset.
@@ -151,7 +151,7 @@ async fn queues_take_turns_at_a_limit_of_the_settings() {
 /// There are more names than the layer keeps, they are long, and callers leave at any time.
 #[tokio::test(start_paused = true)]
 async fn random_calls_to_many_limits_leave_nothing_behind() {
-    for seed in seeds(0..6) {
+    for seed in seeds(0..short_or(1, 6)) {
         let config = patient().requests([Rate::per_second(20)]);
         let (rng, (client, quota)) = (Rng::seeded(seed), forge(FORMS[0], config));
         let calls = (0..400).map(|_| async {

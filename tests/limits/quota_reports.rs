@@ -10,7 +10,7 @@ use mainstay::{Classify, Deadline, Failure, Outcome, Pushback};
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt};
 
-use crate::support::{MS, SECOND, rejection, seeds};
+use crate::support::{MS, SECOND, few_of, rejection, seeds, short_or};
 use crate::{Client, Peer, Request, account, get, timed};
 
 /// Returns a stack with retries, and with a quota that has no limits in its settings.
@@ -286,7 +286,7 @@ async fn client_of_our_rate_limit_gets_no_429() {
 
 #[tokio::test(start_paused = true)]
 async fn client_uses_our_rate_limit_whatever_its_burst() {
-    for (rate, burst) in [
+    for (rate, burst) in few_of([
         (2, 2),
         (2, 60),
         (5, 5),
@@ -294,7 +294,7 @@ async fn client_uses_our_rate_limit_whatever_its_burst() {
         (100, 10),
         (100, 50),
         (100, 100),
-    ] {
+    ]) {
         let client = client_of(Rate::per_second(rate).burst(burst)).await;
         let worker = async || {
             for _ in 0..10 * rate {
@@ -310,8 +310,8 @@ async fn client_uses_our_rate_limit_whatever_its_burst() {
 
 #[tokio::test(start_paused = true)]
 async fn clients_of_one_account_use_its_quota_without_a_429() {
-    for seed in seeds(0..3) {
-        for clients in [1, 2, 4, 16] {
+    for seed in seeds(0..short_or(1, 3)) {
+        for clients in few_of([4, 1, 2, 16]) {
             let config = QuotaConfig::default().clients(clients);
             let steady = account::run(clients, config, seed).await.unwrap();
             assert!(

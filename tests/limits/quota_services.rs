@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::support::{MS, SECOND, rejection};
+use crate::support::{MS, SECOND, few_of, rejection};
 use crate::{Client, Peer, Request, Response, get, response, timed};
 
 fn patient() -> QuotaConfig {
@@ -161,7 +161,7 @@ impl Model {
 
 #[tokio::test(start_paused = true)]
 async fn slow_calls_use_the_quota_without_a_429() {
-    for (seconds, estimate) in [(3, 200), (60, 200), (300, 200), (30, 400), (300, 400)] {
+    for (seconds, estimate) in few_of([(3, 200), (60, 200), (300, 200), (30, 400), (300, 400)]) {
         for reports_end in [false, true] {
             let model = Model {
                 seconds,

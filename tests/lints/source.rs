@@ -149,6 +149,15 @@ impl Token {
 
 /// Returns true if `tokens` begin with `pattern`: words and punctuation, separated by spaces.
 pub(crate) fn follows(tokens: &[Token], pattern: &str) -> bool {
+    // Most calls end here. Without this check, the lints take twice as long.
+    let begins = |token: &Token| match &token.kind {
+        Kind::Word(word) => pattern.starts_with(word),
+        Kind::Mark(mark) => pattern.starts_with(*mark),
+        Kind::Text(_) => false,
+    };
+    if !tokens.first().is_some_and(begins) {
+        return false;
+    }
     let mut tokens = tokens.iter();
     pattern.split(' ').all(|part| {
         tokens.next().is_some_and(|token| match &token.kind {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tower::{Layer as _, ServiceExt as _};
 
 use crate::http::server;
-use crate::support::{MS, SECOND};
+use crate::support::{MS, SECOND, few_of};
 
 /// Limits, and the time in which 200 units of the tightest one refill.
 fn cases() -> [(RateConfig, Duration); 8] {
@@ -69,7 +69,7 @@ async fn policy_has_the_rate_also_with_a_small_burst() {
 
 #[tokio::test(start_paused = true)]
 async fn quota_follows_the_fields() {
-    for (config, time) in cases() {
+    for (config, time) in few_of(cases()) {
         let counts = Arc::new([AtomicU32::new(0), AtomicU32::new(0)]);
         let (server, counted) = (server(config.clone()), Arc::clone(&counts));
         let network = tower::service_fn(move |request| {

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tower::{BoxError, Layer as _, ServiceExt as _};
 
 use crate::shared::MapStore;
-use crate::support::{MS, SECOND};
+use crate::support::{MS, SECOND, is_thorough, short_or};
 
 /// Calls a second, and the burst.
 const LIMIT: u32 = 50;
@@ -145,9 +145,9 @@ async fn run(scenario: Scenario, rng: Rng) -> (f64, f64) {
 
 #[tokio::test(start_paused = true)]
 async fn rate_holds_in_generated_scenarios() {
-    let is_thorough = std::env::var_os("MAINSTAY_THOROUGH").is_some();
     let mut wrong = Vec::new();
-    for seed in 0..if is_thorough { 200 } else { 32 } {
+    let scenarios = if is_thorough() { 200 } else { short_or(3, 32) };
+    for seed in 0..scenarios {
         let rng = Rng::seeded(seed);
         let scenario = Scenario::draw(&rng);
         let (part, requests) = run(scenario, rng).await;

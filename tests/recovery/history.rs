@@ -6,6 +6,7 @@
 
 use mainstay::balance::Endpoint;
 
+use crate::amounts::few_of;
 use crate::callers::{Burst, CallPattern, Callers};
 use crate::client::{Circuit, Part, Retries, Settings, balancer};
 use crate::rng::{SplitMix, count};
@@ -374,15 +375,16 @@ fn custom_breaker_forgets_an_outage_in_an_idle_minute() {
 
 #[test]
 fn most_known_losses_come_from_past_calls_not_faults() {
-    let is_from_a_fault = |seed: &u64| {
+    let is_from_a_fault = |seed| {
         let scenario = Scenario {
             baseline_has_history: true,
-            ..generate(*seed)
+            ..generate(seed)
         };
-        scenario.confirmed_loss(*seed).is_some()
+        scenario.confirmed_loss(seed).is_some()
     };
-    let from_faults: Vec<_> = KNOWN_LOSSES.into_iter().filter(is_from_a_fault).collect();
-    assert_eq!(from_faults, [5_001_078]);
+    for seed in few_of(KNOWN_LOSSES) {
+        assert_eq!(is_from_a_fault(seed), seed == 5_001_078, "{seed}");
+    }
 }
 
 #[test]

@@ -11,8 +11,11 @@
 //! | `MAINSTAY_STORIES=300` | runs this many scenarios |
 //! | `MAINSTAY_FIRST_SEED=0` | starts with other seeds, to tune a rule on them |
 //! | `MAINSTAY_SEED=7` | runs only the scenario of this seed |
+//! | `MAINSTAY_LONG=1` | runs 120 scenarios, in place of 8 |
 //! | `MAINSTAY_THOROUGH=1` | runs 2,000 scenarios |
 
+#[path = "../support/amounts.rs"]
+pub mod amounts;
 mod callers;
 mod checks;
 mod client;
@@ -26,6 +29,8 @@ mod service;
 use std::fmt::{Debug, Write as _};
 use std::ops::Range;
 use std::time::Duration;
+
+use amounts::{is_thorough, short_or};
 
 /// The seeds from here on were not used to choose the rules.
 const FIRST_SEED: u64 = 5_000_000;
@@ -44,8 +49,12 @@ fn seeds(parts: u64) -> Range<u64> {
     if let Some(seed) = variable("MAINSTAY_SEED") {
         return seed..seed + 1;
     }
-    let is_thorough = std::env::var_os("MAINSTAY_THOROUGH").is_some();
-    let count = variable("MAINSTAY_STORIES").unwrap_or(if is_thorough { 2000 } else { 120 });
+    let usual = if is_thorough() {
+        2000
+    } else {
+        short_or(8, 120)
+    };
+    let count = variable("MAINSTAY_STORIES").unwrap_or(usual);
     let first = variable("MAINSTAY_FIRST_SEED").unwrap_or(FIRST_SEED);
     first..first + count.div_ceil(parts)
 }

@@ -16,7 +16,7 @@ use mainstay::{Failure, Outcome, Pushback, Ratio, Rng};
 use tokio::time::{Instant, sleep_until};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
-use crate::support::{MS, SECOND, rounds, runtime, seeds};
+use crate::support::{MS, SECOND, rounds, runtime, seeds, short_or};
 
 #[derive(Debug)]
 struct Backoff {
@@ -309,7 +309,7 @@ impl History {
 }
 
 fn compare(bucket: impl Fn(&Rng) -> Bucket) {
-    let (histories, mut retries) = (rounds(5000), 0);
+    let (histories, mut retries) = (short_or(50, rounds(5000)), 0);
     let mut seeds = seeds(0..histories);
     for seed in &mut seeds {
         let rng = Rng::seeded(seed);

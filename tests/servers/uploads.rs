@@ -13,7 +13,7 @@ use mainstay::stack::Stack;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use crate::support::{MS, SECOND};
+use crate::support::{MS, SECOND, few_of};
 use crate::{bulkhead, request, send};
 
 fn upload(takes: Duration) -> axum::extract::Request {
@@ -27,7 +27,7 @@ fn upload(takes: Duration) -> axum::extract::Request {
 
 #[tokio::test(start_paused = true)]
 async fn stalled_uploads_do_not_lower_the_limit_of_an_idle_server() {
-    for (stalled_share, start) in [(0.6, 1_000), (0.97, 1_000), (0.8, 0)] {
+    for (stalled_share, start) in few_of([(0.6, 1_000), (0.97, 1_000), (0.8, 0)]) {
         let adaptive = BulkheadConfig::default().adaptive(true);
         let stack = Stack::server("api").bulkhead(adaptive).build().unwrap();
         let handle = bulkhead(stack.handle());

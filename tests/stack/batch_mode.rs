@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::support::{few_of, short_or};
 use futures::StreamExt as _;
 use http::{Request, Response};
 use mainstay::breaker::BreakerHandle;
@@ -91,7 +92,7 @@ fn kind<B>(result: &Result<B, Error<Infallible>>) -> Option<Kind> {
 
 #[tokio::test(start_paused = true)]
 async fn restart_loses_no_item() {
-    for (workers, status) in [(1, 502), (4, 503), (16, 502), (50, 503), (2000, 502)] {
+    for (workers, status) in few_of([(1, 502), (4, 503), (16, 502), (50, 503), (2000, 502)]) {
         let is_down = |at: Duration| (300..25_300).contains(&at.as_millis());
         let (service, _) = service(move |at, _| if is_down(at) { status } else { 200 });
         let client = batch().build().unwrap().boxed(service);
@@ -156,8 +157,9 @@ async fn batch_ends_if_the_service_never_returns() {
     let start = Instant::now();
     let (service, log) = service(|_, _| 502);
     let client = batch().build().unwrap().boxed(service);
-    assert_eq!(failed(&client, 400, 50).await, 400);
-    assert_eq!(log.count(|_, _| true), 400 * 8);
+    let items = short_or(50, 400);
+    assert_eq!(failed(&client, items, 50).await, items);
+    assert_eq!(log.count(|_, _| true), items * 8);
     assert!(start.elapsed() < 90 * MINUTE, "{:?}", start.elapsed());
 }
 

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt as _, service_fn};
 
-use crate::support::{Events, MS, SECOND, rounds, seeds};
+use crate::support::{Events, MS, SECOND, rounds, seeds, short_or};
 
 type Client = BoxCloneSyncService<Request<String>, (), Error<Infallible>>;
 
@@ -92,7 +92,7 @@ fn build(number: u64, registry: &Registry) -> (Client, StackHandle) {
 
 #[tokio::test(start_paused = true)]
 async fn deadline_ends_each_call_with_any_set_of_layers() {
-    for seed in seeds(0..rounds(480)) {
+    for seed in seeds(0..short_or(12, rounds(480))) {
         let (mut rng, registry) = (StdRng::seed_from_u64(seed), Registry::new());
         let (client, stack) = build(seed, &registry);
         let kinds = stack.parts().iter().map(Part::kind);

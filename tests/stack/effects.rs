@@ -20,6 +20,7 @@ use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 use crate::file::{Folder, settings};
 use crate::file_generated::{parse, tables};
 use crate::file_sample::stacks;
+use crate::support::short_or;
 
 /// Each setting, the test that shows its effect, and a value that is not its default. A value
 /// that needs other settings is followed by them: `5, max_wait = "1s"`.
@@ -353,7 +354,7 @@ async fn breaker_of_a_preset_or_of_the_sample_forgets_failures() {
 
 #[tokio::test(start_paused = true)]
 async fn each_setting_alone_is_seen_however_it_is_set() {
-    for Row { setting, value, .. } in rows() {
+    for Row { setting, value, .. } in rows().step_by(short_or(10, 1)) {
         let (kind, name) = setting.split_once('.').unwrap();
         let read = |keys: Value| PartConfig::deserialize(json!({ kind: keys })).expect(setting);
         let table = format!("{{ {name} = {value} }}");

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::support::short_or;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use mainstay::breaker::{BreakerConfig, BreakerHandle, State};
@@ -72,7 +73,7 @@ async fn flood_of_hosts_leaves_known_hosts_alone() -> Result<(), BoxError> {
         })
     };
     circuit().unwrap().force_open();
-    for number in 0..100_000 {
+    for number in 0..short_or(20_000, 100_000) {
         client
             .clone()
             .oneshot(to(&format!("flood-{number}")))

@@ -14,6 +14,7 @@ use tower::{Layer as _, ServiceExt as _};
 
 use crate::defaults::value;
 use crate::file::settings;
+use crate::support::short_or;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -89,7 +90,7 @@ async fn new_key_equals_an_old_one_after_any_changes() {
     ];
     let all = |stack: &StackHandle| stack.parts().iter().map(Part::config).collect::<Vec<_>>();
     // All sequences of three of five changes.
-    for sequence in 0..125 {
+    for sequence in (0..125).step_by(short_or(7, 1)) {
         let registry = Registry::new();
         let (handle, stack_of) = partners(&registry);
         let old = stack_of("slow-old").await;

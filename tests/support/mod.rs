@@ -10,6 +10,7 @@
     reason = "only tests call these functions"
 )]
 
+mod amounts;
 mod body;
 mod events;
 mod message;
@@ -18,10 +19,11 @@ mod random;
 mod rejection;
 mod time;
 
+pub use amounts::{few_of, is_thorough, rounds, short_or};
 pub use body::{Body, Broken, Item, data, frames, full, headers, trailers};
 pub use events::{Events, Line};
 pub use message::Message;
 pub use metrics::{Change, Metrics};
-pub use random::{Seeds, rounds, seeds};
+pub use random::{Seeds, seeds};
 pub use rejection::rejection;
 pub use time::{MS, NS, SECOND, runtime};

@@ -14,15 +14,6 @@ pub fn seeds(all: Range<u64>) -> Seeds {
     }
 }
 
-/// Returns `all` if `MAINSTAY_THOROUGH` is set, and otherwise a tenth of it.
-pub fn rounds(all: u64) -> u64 {
-    if std::env::var_os("MAINSTAY_THOROUGH").is_some() {
-        all
-    } else {
-        all / 10
-    }
-}
-
 /// The result of [`seeds`].
 #[derive(Debug)]
 pub struct Seeds {

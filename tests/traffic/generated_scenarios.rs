@@ -2,15 +2,18 @@
 
 use std::fmt::Write as _;
 
+use crate::amounts::{is_thorough, short_or};
 use crate::generated::clients::{ADAPTIVE, BARE, Client, HEDGE, QUOTA, RECOMMENDED, THROTTLE};
 use crate::generated::{Compared, FIRST_SEED, LOSS, compare, generate, run};
-use crate::is_thorough;
 
 /// A loss above this many percentage points needs a server that finishes abandoned work.
 const LARGE_LOSS: f64 = 10.0;
 
 /// The other scenarios with a large loss. `docs/measurements/figures.md` names their causes.
 const KNOWN_LOSSES: [u64; 4] = [2_000_627, 2_001_400, 2_001_560, 2_001_643];
+
+/// The first seed of the short form. The scenario before it takes as long as the next seven.
+const QUICK_SEED: u64 = FIRST_SEED + 1;
 
 fn variable(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
@@ -25,8 +28,12 @@ pub(crate) fn seeds(parts: u64) -> Vec<u64> {
     if let Some(seed) = variable("MAINSTAY_SEED") {
         return vec![seed];
     }
-    let count = variable("MAINSTAY_SITUATIONS").unwrap_or(if is_thorough() { 2000 } else { 8 });
-    (FIRST_SEED..FIRST_SEED + count.div_ceil(parts)).collect()
+    let (first, count) = match variable("MAINSTAY_SITUATIONS") {
+        Some(count) => (FIRST_SEED, count),
+        None if is_thorough() => (FIRST_SEED, 2000),
+        None => short_or((QUICK_SEED, 4), (FIRST_SEED, 8)),
+    };
+    (first..first + count.div_ceil(parts)).collect()
 }
 
 /// Fails if the client loses in more than `percent` of the scenarios, rounded up.
@@ -99,6 +106,6 @@ fn adaptive_limit_rarely_lowers_the_success_rate() {
 
 #[test]
 fn same_seed_gives_the_same_result() {
-    let traffic = generate(FIRST_SEED);
+    let traffic = generate(short_or(QUICK_SEED, FIRST_SEED));
     assert_eq!(run(&traffic, 1, RECOMMENDED), run(&traffic, 1, RECOMMENDED));
 }

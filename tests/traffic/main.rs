@@ -5,10 +5,13 @@
 //! | `MAINSTAY_TRAFFIC=hangs` | runs named scenarios whose names contain `hangs`; all, if empty |
 //! | `MAINSTAY_SITUATIONS=300` | runs this many generated scenarios |
 //! | `MAINSTAY_SEED=7` | runs only the generated scenario of this seed |
+//! | `MAINSTAY_LONG=1` | runs half of the named scenarios, and 8 generated ones |
 //! | `MAINSTAY_THOROUGH=1` | runs all combinations, and 2000 generated scenarios |
 //!
 //! `-- --nocapture` prints the results.
 
+#[path = "../support/amounts.rs"]
+pub mod amounts;
 mod entries;
 mod fallback;
 mod generated;
@@ -21,6 +24,7 @@ mod outages;
 
 use std::fmt::Write as _;
 
+use amounts::{is_thorough, short_or};
 use lab::stacks::{self, Stack};
 use lab::{Report, Scenario};
 
@@ -29,10 +33,6 @@ use lab::{Report, Scenario};
 const FEWER_SUCCESSES: f64 = 1.0;
 const MORE_LOAD: f64 = 1.2;
 const LATER_RECOVERY: u32 = 3;
-
-fn is_thorough() -> bool {
-    std::env::var_os("MAINSTAY_THOROUGH").is_some()
-}
 
 /// Returns the retries that the clients' budgets allow if there are few calls: two a second, and a
 /// reserve of a hundred.
@@ -84,9 +84,9 @@ fn table(scenarios: &[Scenario], runs: &[Vec<Report>]) -> String {
     table
 }
 
-/// Returns a filter for one named scenario in `step`. A plain run has one in `plain` of those.
-fn one_in(step: usize, offset: usize, plain: usize) -> impl Fn(usize) -> bool {
-    let step = if is_thorough() { step } else { step * plain };
+/// Returns a filter for one named scenario in `step`. The long form has one in `long` of those.
+fn one_in(step: usize, offset: usize, long: usize) -> impl Fn(usize) -> bool {
+    let step = if is_thorough() { step } else { step * long };
     move |number| number % step == offset % step
 }
 
@@ -97,16 +97,15 @@ fn compare(stacks: &[Stack], picks: impl Fn(usize) -> bool) {
 }
 
 /// Returns the scenarios that `picks` selects by their number, unless the environment names some.
+/// The short form has every tenth of them.
 fn named(picks: impl Fn(usize) -> bool) -> Vec<Scenario> {
-    let only = std::env::var("MAINSTAY_TRAFFIC").ok();
-    lab::all()
-        .into_iter()
-        .enumerate()
-        .filter(|(number, each)| match &only {
-            Some(only) => each.name.contains(only),
-            None => picks(*number),
-        })
-        .map(|(_, scenario)| scenario)
+    let all = lab::all().into_iter();
+    if let Ok(only) = std::env::var("MAINSTAY_TRAFFIC") {
+        return all.filter(|each| each.name.contains(&only)).collect();
+    }
+    all.enumerate()
+        .filter_map(|(number, scenario)| picks(number).then_some(scenario))
+        .step_by(short_or(10, 1))
         .collect()
 }
 
@@ -156,7 +155,7 @@ fn batch_preset_never_has_fewer_successes_than_a_timeout() {
 
 #[test]
 fn shedding_serves_critical_calls_at_twice_the_capacity() {
-    let seconds = if is_thorough() { 60 } else { 10 };
+    let seconds = if is_thorough() { 60 } else { short_or(4, 10) };
     let scenarios = lab::at_a_limit().map(|each| each.seconds(seconds));
     let runs = lab::run_all(&scenarios, &stacks::SHEDDING);
     let table = table(&scenarios, &runs);

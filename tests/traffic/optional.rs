@@ -11,6 +11,7 @@ use mainstay::stack::{PartConfig, PerKeyLayer};
 use mainstay::throttle::ThrottleConfig;
 use tower::{Layer, ServiceExt};
 
+use crate::amounts::short_or;
 use crate::lab::stacks::{RECOMMENDED, Stack};
 use crate::lab::{self, ReceivedRequest, Remote, Reply, Report, Request, Scenario, ms};
 use crate::{FEWER_SUCCESSES, LATER_RECOVERY, compare, one_in, table};
@@ -73,6 +74,7 @@ fn optional_layers_are_never_worse_than_without_them() {
 #[test]
 fn hedge_halves_p99_for_at_most_five_percent_more_load() {
     let tail = Scenario::new("5 % of requests are slow", 1, 200.0)
+        .seconds(short_or(20, 60))
         .service(|request| Reply::ok().takes(ms(if request.sample < 0.05 { 200 } else { 10 })));
     let [without, with] = without_and_with(tail, HEDGE);
     assert!(2 * with.latency(99) <= without.latency(99));
@@ -119,6 +121,7 @@ fn throttle_ends_soon_after_a_long_overload() {
 #[test]
 fn quota_uses_a_known_limit_without_excess_requests() {
     let limited = Scenario::new("known limit of 100 a second, offered 150", 1, 150.0);
+    let limited = limited.seconds(short_or(10, 60));
     let limited = limited.service(|request| match request.in_second {
         ..100 => Reply::ok(),
         _ => Reply::status(429).retry_after(1).takes(ms(1)),

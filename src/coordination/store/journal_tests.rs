@@ -1,5 +1,5 @@
 use super::*;
-use crate::test_util::rounds;
+use crate::test_util::{rounds, short_or};
 
 fn term(number: u64, owner: Option<(u32, u128)>) -> TokenRecord {
     TokenRecord {
@@ -132,7 +132,7 @@ fn j3_torn_write_leaves_the_old_or_the_new_record() {
     let mut written = bytes.clone();
     write(&mut written, 3, next);
     let [first, second] = offsets(3).unwrap();
-    for a in 0..=SLOT_LENGTH {
+    for a in (0..=SLOT_LENGTH).step_by(short_or(8, 1)) {
         for b in 0..=SLOT_LENGTH {
             let mut torn = bytes.clone();
             torn[first..first + a].copy_from_slice(&written[first..first + a]);

@@ -8,7 +8,7 @@ mod shop;
 use mainstay::breaker::State;
 use tokio::time::{sleep, timeout};
 
-use crate::support::{MS, SECOND, rounds, runtime, seeds};
+use crate::support::{MS, SECOND, rounds, runtime, seeds, short_or};
 use bank::Bank;
 use case::{
     Breaker, COMBINATIONS, Caller, Case, Fault, Keys, Layers, PROXY_COMBINATIONS, Protocol,
@@ -56,14 +56,14 @@ fn check(case: &Case) -> Vec<Order> {
 
 #[test]
 fn client_charges_once_and_recovers_in_generated_outages() {
-    for seed in seeds(0..rounds(3 * COMBINATIONS)) {
+    for seed in seeds(0..short_or(5, rounds(3 * COMBINATIONS))) {
         check(&Case::draw(seed));
     }
 }
 
 #[test]
 fn client_sees_generated_outages_behind_a_retrying_proxy() {
-    for seed in seeds(0..rounds(3 * PROXY_COMBINATIONS)) {
+    for seed in seeds(0..short_or(3, rounds(3 * PROXY_COMBINATIONS))) {
         check(&Case::draw_with_proxy(seed));
     }
 }

@@ -21,7 +21,7 @@ use tower::{Service, ServiceExt as _, service_fn};
 use super::bank::Bank;
 use super::case::{Breaker, Caller, Case, Fault, Keys, Layers, Protocol};
 use super::minute_of;
-use crate::support::{MS, SECOND};
+use crate::support::{MS, SECOND, few_of};
 
 /// Passes each request to `server`, and once more after a server error.
 pub(super) fn proxy<S, B, R>(server: S) -> BoxCloneSyncService<Request<B>, Response<R>, Infallible>
@@ -139,7 +139,7 @@ async fn classifier_can_count_the_duplicates_of_own_keys() {
 
 #[tokio::test(start_paused = true)]
 async fn batch_with_generated_keys_slows_down() {
-    for protocol in [Protocol::Http, Protocol::Grpc] {
+    for protocol in few_of([Protocol::Http, Protocol::Grpc]) {
         let bank = Bank::new(&Case {
             keys: Keys::Generated,
             has_proxy: true,

@@ -17,7 +17,7 @@ use tower::{Service, ServiceExt};
 
 use super::fixtures::{Broken, TransportError};
 use crate::fixtures::SkewedClock;
-use crate::support::{MS, runtime, seeds};
+use crate::support::{MS, runtime, seeds, short_or};
 
 const TTL: Duration = Duration::from_millis(400);
 const DRIFT: f64 = 0.2;
@@ -209,14 +209,15 @@ async fn contend(seed: u64) -> usize {
 
 #[test]
 fn no_two_nodes_hold_the_lease_at_once_on_a_bad_network() {
-    let mut seeds = seeds(1..25);
+    let (runs, least) = short_or((6, 50), (24, 200));
+    let mut seeds = seeds(1..1 + runs);
     let mut terms = 0;
     for seed in &mut seeds {
         terms += runtime().block_on(contend(seed));
     }
     println!("{terms} terms");
     assert!(
-        !seeds.is_complete() || terms > 200,
+        !seeds.is_complete() || terms > least,
         "{terms} terms are too few for this test"
     );
 }

@@ -5,7 +5,7 @@ use http_body::Body;
 use mainstay::Rng;
 
 use super::reader::{Item, Reader, Source, State, poll_in_the_middle};
-use crate::support::seeds;
+use crate::support::{seeds, short_or};
 
 fn draw(rng: &Rng, below: usize) -> usize {
     usize::try_from(rng.bits() % below as u64).unwrap()
@@ -139,7 +139,7 @@ fn run(seed: u64) {
 
 #[test]
 fn random_readers_match_the_model() {
-    for seed in seeds(0..20_000) {
+    for seed in seeds(0..short_or(2_000, 20_000)) {
         run(seed);
     }
 }

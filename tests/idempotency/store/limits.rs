@@ -10,6 +10,7 @@ use mainstay::idempotency::{
 };
 
 use super::fixtures::{ACQUIRED, KEY, RETENTION, claim, claims, done, finishes, memory, record};
+use crate::support::few_of;
 
 const DEMOTED: Claimed = Claimed::Done(Stored::Tombstone(Tombstone::Demoted));
 
@@ -270,7 +271,7 @@ async fn debug_output_contains_no_stored_data() {
 #[tokio::test(start_paused = true)]
 async fn key_uses_no_more_memory_than_is_counted() {
     const RECORD: usize = 10;
-    for keys in [1000_u64, 3000, 7200, 14_400, 29_000, 58_000] {
+    for keys in few_of([1000_u64, 3000, 7200, 14_400, 29_000, 58_000]) {
         let store = memory(100_000, 1 << 30);
         let fill = async {
             for key in 0..keys {

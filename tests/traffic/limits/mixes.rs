@@ -8,7 +8,8 @@ use std::time::Duration;
 use mainstay::Rng;
 
 use super::rules::{Ours, Rule, Sample};
-use super::support::{rounds, seeds};
+use super::support::seeds;
+use crate::amounts::{rounds, short_or};
 use crate::lab::random::{self, uniform};
 
 /// The number of calls of a mix at its usual rate.
@@ -190,14 +191,15 @@ fn run(mix: &Mix, workers: u32, callers: u32, seconds: f64, rng: &Rng) -> Counts
 #[test]
 fn spare_capacity_loses_at_most_one_percent_of_any_mix() {
     let mut with_loss = 0;
-    for seed in seeds(100_000..100_000 + rounds(1000)) {
+    let mixes = short_or(10, rounds(1000));
+    for seed in seeds(100_000..100_000 + mixes) {
         let rng = random::rng(seed, 7);
         let mix = Mix::generate(&rng);
         let counts = run(&mix, u32::MAX, u32::MAX, CALLS / mix.rate, &rng);
         assert!(100 * counts.rejected <= counts.calls, "{counts:?} {mix:?}");
         with_loss += u32::from(counts.rejected > 0);
     }
-    println!("{with_loss} of {} mixes lose any call", rounds(1000));
+    println!("{with_loss} of {mixes} mixes lose any call");
 }
 
 /// Sends a steady mix at half of the capacity, and later at `load` times the capacity. Returns the

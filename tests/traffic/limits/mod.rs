@@ -11,6 +11,7 @@ mod support;
 
 use std::time::Duration;
 
+use crate::amounts::few_of;
 use crate::lab::ms;
 use gradient::{Gradient, Signal};
 use model::{Model, Run};
@@ -42,7 +43,7 @@ fn latency_stays_low_at_twice_the_capacity() {
         rate: |second| if second < 60 { 500.0 } else { 2000.0 },
         ..HEALTHY
     };
-    for (name, model) in [("from the start", OVERLOADED), ("later", later)] {
+    for (name, model) in few_of([("from the start", OVERLOADED), ("later", later)]) {
         println!("overload {name}, healthy p99 {healthy:?}: answers a second, p50, p99, limit");
         let rules: [(_, Box<dyn Rule>); 3] = [
             ("Gradient2", Box::new(Gradient2::new())),
@@ -73,7 +74,7 @@ fn latency_stays_low_with_several_clients() {
         rate: |second| if second < 60 { 1000.0 } else { 4000.0 },
     };
     let healthy = run(shared, 10, 60).0.latency(99);
-    for clients in [2, 4, 16] {
+    for clients in few_of([2, 4, 16]) {
         let run = shared.run(&mut Clients::new(clients), 540, 600);
         let (goodput, p99) = (run.goodput(), run.latency(99));
         println!(
@@ -105,7 +106,7 @@ fn capacity_of_a_much_slower_service_is_used_in_the_end() {
         |second| ms(if second < 30 { 12 } else { 100 }),
         |second| ms((12 + second).min(100)),
     ];
-    for takes in changes {
+    for takes in few_of(changes) {
         let slower = Model {
             workers: 50,
             takes,
