@@ -134,6 +134,10 @@ def remove_targets(copy: Path) -> None:
             path.unlink()
         elif not (path / "Cargo.toml").exists() and path.name != "tonic_fixtures":
             shutil.rmtree(path)
+    # A present test of a store may have the name of a released test, but it needs the present `stores/kit`.
+    # Its file stays, because a manifest may name it.
+    for path in copy.glob("stores/*/tests/*.rs"):
+        path.write_text("", encoding="utf-8")
 
 
 def move_interop(copy: Path, taken: list[str]) -> None:
