@@ -28,8 +28,8 @@ fn leases_recover_after_a_fault() {
     comeback::check(FAULTS.len(), 2, async |seed| {
         let fault = FAULTS[usize::try_from(seed).unwrap() % FAULTS.len()];
         let situation = Situation::draw(fault, &mut StdRng::seed_from_u64(seed));
-        let report = Box::pin(run(&situation)).await?;
-        Some((situation.to_string(), report))
+        let report = Box::pin(run(&situation)).await;
+        (situation.to_string(), report)
     });
 }
 
