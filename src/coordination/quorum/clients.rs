@@ -53,9 +53,20 @@ where
         self.send_where(ask, |_| true);
     }
 
-    /// Sends a request to every acceptor without a running call.
+    /// Sends a request to every acceptor without a running call. The others miss it.
     pub(super) fn send_to_idle(&mut self, ask: Ask) {
+        for client in self.all.iter_mut().filter(|client| client.is_busy()) {
+            *client.as_mut().project().missed = Some(ask);
+        }
         self.send_where(ask, |client| !client.is_busy());
+    }
+
+    /// Sends the request that an acceptor has missed during its last call, if there is one.
+    pub(super) fn send_missed(&mut self, id: AcceptorId) {
+        let client = self.all.iter().find(|client| client.id == id);
+        if let Some(ask) = client.and_then(|client| client.missed) {
+            self.send_to_one(id, ask);
+        }
     }
 
     /// Sends a request to one acceptor, unless a call to it is running.
@@ -205,6 +216,8 @@ struct AcceptorClient<S: Service<LeaseRequest>> {
     service: S,
     #[pin]
     call: Call<S, S::Future>,
+    /// A request that was not sent, because the latest call was still running.
+    missed: Option<Ask>,
 }
 
 #[pin_project(project = CallProjection)]
@@ -234,6 +247,7 @@ where
             id,
             service,
             call: Call::None,
+            missed: None,
         }
     }
 
@@ -247,6 +261,7 @@ where
         let mut this = self.project();
         let service = this.service.clone();
         this.call.set(Call::Readying(service, Some(request)));
+        *this.missed = None;
     }
 
     /// Returns the response once. Pending while there is no call.

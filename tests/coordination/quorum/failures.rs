@@ -3,6 +3,7 @@
 use std::error::Error as StdError;
 use std::time::Duration;
 
+use mainstay::Rng;
 use mainstay::coordination::protocol::{Ask, Message};
 use mainstay::coordination::{
     AcceptorError, AcceptorId, AcceptorService, AcquireError, Clock, LeaseResponse, LeaseStore,
@@ -11,6 +12,7 @@ use mainstay::coordination::{
 use mainstay::test_util::Stepper;
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt;
+use tower::timeout::Timeout;
 
 use super::fixtures::*;
 use crate::fixtures::token;
@@ -106,6 +108,54 @@ async fn lost_response_is_requested_again_in_the_same_attempt() {
     assert_eq!(renewed.token, first.token);
     // The lease is counted from the start of the attempt, not from its end.
     assert_eq!(renewed.ends, first.ends.after(300 * MS));
+}
+
+/// Returns a leader whose calls time out after `limit`, and the link to its only acceptor.
+async fn leader_with_timeout(limit: Duration, seed: u64) -> (QuorumLease<Timeout<Link>>, Link) {
+    let link = Link::new(acceptor(1));
+    let links = [(AcceptorId(1), Timeout::new(link.clone(), limit))];
+    let config = config().rng(Rng::seeded(seed));
+    let mut leader = QuorumLease::new(RESOURCE, NodeId(1), links, config).unwrap();
+    leader.acquire(None).await.unwrap();
+    (leader, link)
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewal_has_time_for_a_third_call_after_two_timeouts() {
+    for seed in 0..20 {
+        for afterwards in [Behaviour::Works, Behaviour::Fails] {
+            let (mut leader, link) = leader_with_timeout(TTL / 4, seed).await;
+            sleep(300 * MS).await;
+            link.set(Behaviour::Hangs);
+            let calls_before = link.count();
+            let calls = || link.count() - calls_before;
+            let outage = async {
+                sleep(360 * MS).await;
+                assert_eq!(calls(), 2);
+                link.set(afterwards);
+            };
+            let (renewed, ()) = tokio::join!(leader.renew(), outage);
+            assert_eq!(renewed.is_ok(), afterwards == Behaviour::Works, "{seed}");
+            // Only a call that has succeeded is followed by a fourth, for the accept phase.
+            assert_eq!(calls(), 3 + usize::from(renewed.is_ok()), "{seed}");
+        }
+    }
+}
+
+/// A call directly after the timeout would hang too, and block the resend.
+#[tokio::test(start_paused = true)]
+async fn renewal_waits_for_a_resend_that_comes_in_time() {
+    for seed in 0..20 {
+        let (mut leader, link) = leader_with_timeout(TTL / 3, seed).await;
+        sleep(330 * MS).await;
+        link.set(Behaviour::Hangs);
+        let outage = async {
+            sleep(350 * MS).await;
+            link.set(Behaviour::Works);
+        };
+        let (renewed, ()) = tokio::join!(leader.renew(), outage);
+        assert!(renewed.is_ok(), "{seed}: {renewed:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
