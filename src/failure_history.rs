@@ -7,12 +7,12 @@ use crate::time::{self, Instant};
 
 /// A failure counts for this time from the start of its call. After one healthy minute, a layer
 /// with its defaults must behave like a new layer, so this is a little less than a minute.
-pub(crate) const TTL_FROM_START: Duration = Duration::from_secs(55);
+pub(crate) const FAILURE_TTL_FROM_CALL_START: Duration = Duration::from_secs(55);
 
 /// A failure also counts for this time from the end of its call. A call that starts at the end of a
 /// fault may fail 30 s later, at the default timeout. Both times together must fit into that
-/// minute.
-pub(crate) const TTL_FROM_END: Duration = Duration::from_secs(25);
+/// minute. Other state that a fault leaves behind expires after this time too.
+pub(crate) const FAILURE_TTL_FROM_CALL_END: Duration = Duration::from_secs(25);
 
 /// A call counts as hung only after this time, because a fast service may pause this long for
 /// garbage collection.
@@ -43,8 +43,8 @@ pub(crate) struct FailureExpiry(Option<Instant>);
 impl FailureExpiry {
     /// Records a failed call.
     pub(crate) fn record(&mut self, began: Instant, ended: Instant) {
-        self.extend(began, TTL_FROM_START);
-        self.extend(ended, TTL_FROM_END);
+        self.extend(began, FAILURE_TTL_FROM_CALL_START);
+        self.extend(ended, FAILURE_TTL_FROM_CALL_END);
     }
 
     /// Keeps the failures for at least this time after `from`.
@@ -130,14 +130,14 @@ mod tests {
     #[test]
     fn failure_expires_within_a_minute_of_its_start() {
         let began = time::now();
-        assert!(!FailureExpiry::default().has_passed(began + 1000 * TTL_FROM_START));
+        assert!(!FailureExpiry::default().has_passed(began + 1000 * FAILURE_TTL_FROM_CALL_START));
         for (takes, expires) in [(0, 55_000), (30_000, 55_000), (120_000, 145_000)] {
             let mut expiry = FailureExpiry::default();
             expiry.record(began, began + takes * MS);
             assert!(!expiry.has_passed(began + (expires - 1) * MS));
             assert!(expiry.has_passed(began + expires * MS));
             expiry.extend(began, Duration::MAX);
-            assert!(!expiry.has_passed(began + 1000 * TTL_FROM_START));
+            assert!(!expiry.has_passed(began + 1000 * FAILURE_TTL_FROM_CALL_START));
         }
     }
 

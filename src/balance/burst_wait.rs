@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::failure_history::TTL_FROM_END;
+use crate::failure_history::FAILURE_TTL_FROM_CALL_END;
 use crate::time::{self, Instant};
 
 use super::member::Member;
@@ -21,8 +21,9 @@ const BURST_WINDOW: Duration = Duration::from_secs(1);
 /// A waiting call checks for test results at this interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A round of test calls to idle, untested endpoints whose health checks fail, one call to each.
-/// Once those calls are sent, all other calls wait.
+/// The wait of a burst for its test calls, which show whether failed health checks are right. Each
+/// idle endpoint with an untested failed check gets one call. Once those calls are sent, all other
+/// calls wait.
 #[derive(Debug)]
 pub(super) struct BurstWait {
     ids: Vec<u32>,
@@ -38,7 +39,7 @@ impl Policy {
         if self.burst_wait.is_some() || self.next_burst_wait > Some(now) {
             return;
         }
-        self.next_burst_wait = time::after(now, TTL_FROM_END);
+        self.next_burst_wait = time::after(now, FAILURE_TTL_FROM_CALL_END);
         let is_untested = |it: &&Member| {
             it.check_state.is_untested()
                 && it.in_flight == 0

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use crate::failure_history::TTL_FROM_END;
+use crate::failure_history::FAILURE_TTL_FROM_CALL_END;
 use crate::time::Instant;
 
 use super::member::{Member, State};
@@ -90,7 +90,7 @@ impl CheckState {
         // only until it has calls in flight: those are enough of a test, and may all hang.
         let is_no_longer_needed = |since| {
             if was_draining {
-                now.saturating_duration_since(since) >= TTL_FROM_END
+                now.saturating_duration_since(since) >= FAILURE_TTL_FROM_CALL_END
             } else {
                 is_busy
             }

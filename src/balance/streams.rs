@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
-use crate::failure_history::{TTL_FROM_END, TTL_FROM_START};
+use crate::failure_history::{FAILURE_TTL_FROM_CALL_END, FAILURE_TTL_FROM_CALL_START};
 use crate::time::Instant;
 
-/// All streams older than [`TTL_FROM_START`] together count as at most this many calls. Most are
-/// idle subscriptions, which pile up on the endpoints that have not failed. A few may still be
-/// long-running work.
+/// All streams older than [`FAILURE_TTL_FROM_CALL_START`] together count as at most this many
+/// calls. Most are idle subscriptions, which pile up on the endpoints that have not failed. A few
+/// may still be long-running work.
 const MAX_OLD_STREAM_LOAD: u32 = 2;
 
 /// The streams, in groups by the time of their request. The newest group is the first.
@@ -25,7 +25,8 @@ struct Group {
 impl Streams {
     /// Returns the counter for the body of a call that begins now.
     pub(super) fn counter(&mut self, now: Instant) -> Weak<()> {
-        let is_current = |group: &&Group| now.saturating_duration_since(group.began) < TTL_FROM_END;
+        let is_current =
+            |group: &&Group| now.saturating_duration_since(group.began) < FAILURE_TTL_FROM_CALL_END;
         if let Some(group) = self.0.front().filter(is_current) {
             return Arc::downgrade(&group.bodies);
         }
@@ -45,7 +46,7 @@ impl Streams {
     pub(super) fn load(&self, now: Instant) -> u32 {
         let (mut young, mut old) = (0_u32, 0_u32);
         for group in &self.0 {
-            if now.saturating_duration_since(group.began) < TTL_FROM_START {
+            if now.saturating_duration_since(group.began) < FAILURE_TTL_FROM_CALL_START {
                 young = young.saturating_add(group.open());
             } else if old < MAX_OLD_STREAM_LOAD {
                 old = old.saturating_add(group.open());

@@ -4,8 +4,9 @@
 //! All transitions in between are logged at level debug.
 
 use std::fmt;
+use std::time::Duration;
 
-use crate::failure_history::TTL_FROM_END;
+use crate::failure_history::FAILURE_TTL_FROM_CALL_END;
 use crate::sync::{Lock, Toggle};
 use crate::telemetry::{Labels, event, minor_event};
 use crate::time::{self, Instant};
@@ -14,9 +15,11 @@ use super::opening::CallStats;
 use super::shards::Shards;
 use super::state::{Cause, Epoch, Opened, State, Transition};
 
-/// A circuit *flaps* if it opens again this often, each time less than [`TTL_FROM_END`] after it
+/// A circuit *flaps* if it opens again this often, each time less than [`FLAP_INTERVAL`] after it
 /// closed. The log then treats all openings as one outage, until the circuit stays closed.
 const REOPENINGS_FOR_FLAPPING: u32 = 2;
+/// A circuit that stays closed for this time is stable.
+const FLAP_INTERVAL: Duration = FAILURE_TTL_FROM_CALL_END;
 
 #[derive(Debug)]
 pub(super) struct CircuitLog {
@@ -97,7 +100,7 @@ impl CircuitLog {
         let Some(history) = locked.as_mut() else {
             return;
         };
-        let is_stable = |closed: &Instant| now.saturating_duration_since(*closed) >= TTL_FROM_END;
+        let is_stable = |closed: &Instant| now.saturating_duration_since(*closed) >= FLAP_INTERVAL;
         let Some(closed) = history.closed.filter(is_stable) else {
             return;
         };
@@ -241,7 +244,7 @@ impl History {
             outage.failed = outage.failed.saturating_add(failed);
         }
         is_new.then_some(())?;
-        let is_soon = |closed| now.saturating_duration_since(closed) < TTL_FROM_END;
+        let is_soon = |closed| now.saturating_duration_since(closed) < FLAP_INTERVAL;
         self.quick_reopenings = if opened.cause != Cause::Handle && closed.is_some_and(is_soon) {
             self.quick_reopenings.saturating_add(1)
         } else {

@@ -40,7 +40,7 @@ use std::mem;
 use std::time::Duration;
 
 use growth::Growth;
-use pressure::{Pressure, TTL_FROM_START};
+use pressure::{OVERLOAD_TTL_FROM_CALL_START, Pressure};
 pub(super) use window::Sample;
 use window::{HALF_WINDOW_MIN_CALLS, Window};
 
@@ -189,7 +189,7 @@ impl Gradient {
         let is_busy = in_flight > self.limit().div_ceil(4);
         if self.pressure.has_expired(is_busy, now) {
             *self = Self::starting_with(self.window.next_after_pause(now), self.min, self.max);
-        } else if in_flight <= 1 && self.window.is_open_for(TTL_FROM_START, now) {
+        } else if in_flight <= 1 && self.window.is_open_for(OVERLOAD_TTL_FROM_CALL_START, now) {
             // The traffic is too light to need a limit. Discard the window, so that its old results
             // do not affect the next burst.
             self.window = self.window.next_after_pause(now);

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 /// An overload is remembered for these times after the start and after the end of the call that
 /// showed it. Both are copies of the constants in `failure_history.rs`.
-pub(super) const TTL_FROM_START: Duration = Duration::from_secs(55);
-const TTL_FROM_END: Duration = Duration::from_secs(25);
+pub(super) const OVERLOAD_TTL_FROM_CALL_START: Duration = Duration::from_secs(55);
+const OVERLOAD_TTL_FROM_CALL_END: Duration = Duration::from_secs(25);
 
 /// Calls are delayed if they take this multiple of the baseline. While the limit holds back an
 /// overload, they take about 2.5 times the baseline.
@@ -39,7 +39,7 @@ impl Pressure {
     /// over a quarter of the limit is used.
     pub(super) fn has_expired(&self, is_busy: bool, now: Duration) -> bool {
         let refill_seconds = (LATENCIES_TO_REACH_LIMIT * self.mean_sqrt_latency.powi(2))
-            .max(TTL_FROM_END.as_secs_f64());
+            .max(OVERLOAD_TTL_FROM_CALL_END.as_secs_f64());
         let is_recent = |full| now.saturating_sub(full).as_secs_f64() < refill_seconds;
         let is_in_use = is_busy && self.last_full.is_some_and(is_recent);
         !is_in_use && self.expires.is_some_and(|expires| expires <= now)
@@ -52,13 +52,15 @@ impl Pressure {
     /// Records that the window which opened at `began` has lowered the limit.
     pub(super) fn record_decrease(&mut self, began: Duration, now: Duration) {
         self.record_full(now);
-        self.expires = self.expires.max(Some(began.saturating_add(TTL_FROM_START)));
+        self.expires = self
+            .expires
+            .max(Some(began.saturating_add(OVERLOAD_TTL_FROM_CALL_START)));
     }
 
     pub(super) fn record_overload(&mut self, began: Duration, now: Duration) {
         let expires = began
-            .saturating_add(TTL_FROM_START)
-            .max(now.saturating_add(TTL_FROM_END));
+            .saturating_add(OVERLOAD_TTL_FROM_CALL_START)
+            .max(now.saturating_add(OVERLOAD_TTL_FROM_CALL_END));
         self.expires = self.expires.max(Some(expires));
     }
 

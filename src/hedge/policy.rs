@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::classify::{Failure, Outcome, Pushback};
 use crate::error::Executed;
-use crate::failure_history::TTL_FROM_START;
+use crate::failure_history::FAILURE_TTL_FROM_CALL_START;
 use crate::time::Instant;
 use crate::value::{Quantiles, Ratio};
 
@@ -89,7 +89,10 @@ impl Policy {
         // per-minute limit stays near it.
         let is_allowed = self.credit >= HEDGE_COST
             && is_over(self.last_overload, self.config.window)
-            && is_over(self.last_rate_limit, self.config.window.max(TTL_FROM_START));
+            && is_over(
+                self.last_rate_limit,
+                self.config.window.max(FAILURE_TTL_FROM_CALL_START),
+            );
         if is_allowed {
             self.credit = self.credit.saturating_sub(HEDGE_COST);
         }

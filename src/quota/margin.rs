@@ -6,7 +6,7 @@
 use std::mem;
 use std::time::Duration;
 
-use crate::failure_history::TTL_FROM_END;
+use crate::failure_history::FAILURE_TTL_FROM_CALL_END;
 use crate::time::Instant;
 
 /// The weight of a new duration in the averages.
@@ -14,7 +14,7 @@ const SAMPLE_WEIGHT: f64 = 1.0 / 16.0;
 
 /// A duration counts for one or two periods, so that the slow calls of a fault are forgotten soon
 /// after it.
-const PERIOD: Duration = Duration::from_secs(TTL_FROM_END.as_secs() / 2);
+const PERIOD: Duration = Duration::from_secs(FAILURE_TTL_FROM_CALL_END.as_secs() / 2);
 
 /// The durations of recent calls.
 #[derive(Debug)]

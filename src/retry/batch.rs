@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use crate::classify::{Failure, Pushback};
 use crate::error::{Class, Executed, Rejection};
-use crate::failure_history::{FailureExpiry, TTL_FROM_END};
+use crate::failure_history::{FAILURE_TTL_FROM_CALL_END, FailureExpiry};
 use crate::sync::{Lock, Toggle};
 use crate::time::{self, Instant};
 
@@ -234,7 +234,7 @@ impl BatchCall {
             counts.waiting = counts.waiting.saturating_sub(1);
             // The call sent nothing while it waited, so that time does not show that the service
             // has recovered.
-            counts.expiry.extend(now, TTL_FROM_END);
+            counts.expiry.extend(now, FAILURE_TTL_FROM_CALL_END);
         }
     }
 
@@ -289,7 +289,7 @@ impl BatchState {
 
     fn record_failure(&self, is_first_attempt: bool, now: Instant) {
         let mut counts = self.counts.lock();
-        counts.expiry.extend(now, TTL_FROM_END);
+        counts.expiry.extend(now, FAILURE_TTL_FROM_CALL_END);
         if !is_first_attempt {
             return;
         }

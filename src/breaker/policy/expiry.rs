@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::breaker::state::Transition;
-use crate::failure_history::{FailureExpiry, TTL_FROM_END};
+use crate::failure_history::{FAILURE_TTL_FROM_CALL_END, FailureExpiry};
 use crate::time::Instant;
 
 use super::{CircuitState, Policy};
@@ -19,7 +19,8 @@ impl Policy {
         self.expiry.record(began, now);
         let open = self.config.open_max.filter(|max| *max != Duration::MAX);
         let open = open.unwrap_or(*self.config.open_base);
-        self.expiry.extend(now, open.saturating_add(TTL_FROM_END));
+        self.expiry
+            .extend(now, open.saturating_add(FAILURE_TTL_FROM_CALL_END));
     }
 
     /// Forgets the failed and slow calls of a closed circuit if they had expired when a call

@@ -7,7 +7,7 @@ use crate::breaker::open_duration::{FailedOrSlow, backoff_duration, open_duratio
 use crate::breaker::opening::CallStats;
 use crate::breaker::ramp::Ramp;
 use crate::breaker::state::{Cause, Opened, State, Transition};
-use crate::failure_history::{FailureExpiry, TTL_FROM_END};
+use crate::failure_history::{FAILURE_TTL_FROM_CALL_END, FailureExpiry};
 use crate::time::{self, Instant};
 
 use super::{CircuitState, Policy, Probing};
@@ -71,7 +71,7 @@ impl Policy {
 
     pub(super) fn open(&mut self, now: Instant, duration: Duration, cause: Cause) -> Transition {
         self.expiry
-            .extend(now, duration.saturating_add(TTL_FROM_END));
+            .extend(now, duration.saturating_add(FAILURE_TTL_FROM_CALL_END));
         let until = time::after(now, duration);
         let duration = until.map(|_| duration);
         if matches!(cause, Cause::Pushback | Cause::Handle) {
