@@ -53,10 +53,10 @@ where
     fn call(&mut self, request: Req) -> Self::Future {
         let layer = &self.layer;
         let deadline = Deadline::current().unwrap_or(Deadline::NEVER);
-        let plan = layer.shared.enabled.is_on().then(|| Plan {
+        let saved = layer.shared.enabled.is_on().then(|| SavedForFallback {
             answer: layer.answer.clone(),
             classify: layer.classify.clone(),
-            saved_request: A::keep(&request),
+            request: A::keep(&request),
             deadline,
             is_safe: layer.safe.is_safe(&request),
             was_resent: false,
@@ -64,7 +64,7 @@ where
         let call_guard = Counted(CallGuard::start(layer.shared.hold()));
         ResponseFuture {
             first: Admission::call_now(&mut self.inner, request, deadline, call_guard),
-            plan,
+            saved,
             second: None,
             shared: layer.shared.hold(),
         }
@@ -80,7 +80,7 @@ pub struct ResponseFuture<S: Service<Req>, Req, A: Answer<Req, S::Response>, K> 
     #[pin]
     first: Admission<S, Req, Counted<Shared>>,
     /// `None` if the layer is off, and once the service has responded.
-    plan: Option<Plan<A::Kept, A, K>>,
+    saved: Option<SavedForFallback<A::Kept, A, K>>,
     /// Boxed: most calls do not fail, and it would enlarge every future.
     #[expect(clippy::type_complexity, reason = "the result of the service")]
     second: Option<Pin<Box<RunningFallback<A::Future, S::Response, S::Error>>>>,
@@ -88,10 +88,10 @@ pub struct ResponseFuture<S: Service<Req>, Req, A: Answer<Req, S::Response>, K> 
 }
 
 /// The state that a call keeps in case the service is down.
-struct Plan<Q, A, K> {
+struct SavedForFallback<Q, A, K> {
     answer: A,
     classify: K,
-    saved_request: Option<Q>,
+    request: Option<Q>,
     deadline: Deadline,
     is_safe: bool,
     /// True if an attempt before the last one may have run.
@@ -107,7 +107,7 @@ struct RunningFallback<F, T, E> {
     failed: Option<(Result<T, E>, Degraded)>,
 }
 
-impl<Q, A, K> Plan<Q, A, K> {
+impl<Q, A, K> SavedForFallback<Q, A, K> {
     /// Returns the reason for the fallback, or `None` if the caller must get `result`.
     fn cause<T, E>(&self, result: &Result<T, E>, is_sent: bool, shared: &Shared) -> Option<Degraded>
     where
@@ -169,20 +169,21 @@ where
                 result
             };
             let polled = this.first.poll(cx, |_| Outcome::Success, finish);
-            if let Some(plan) = this.plan {
-                plan.was_resent |= resends() != before;
+            if let Some(saved) = this.saved {
+                saved.was_resent |= resends() != before;
             }
-            let (result, plan) = (ready!(polled), this.plan.take());
-            let cause = |plan: &Plan<_, A, K>| plan.cause(&result, is_sent, this.shared);
-            let Some((mut cause, plan)) = plan.as_ref().and_then(cause).zip(plan) else {
+            let (result, saved) = (ready!(polled), this.saved.take());
+            let cause =
+                |saved: &SavedForFallback<_, A, K>| saved.cause(&result, is_sent, this.shared);
+            let Some((mut cause, saved)) = saved.as_ref().and_then(cause).zip(saved) else {
                 return Poll::Ready(result.map(A::pass));
             };
-            let Some(saved_request) = plan.saved_request else {
+            let Some(request) = saved.request else {
                 this.shared.count_miss("no_answer");
                 return Poll::Ready(result.map(A::pass));
             };
             this.second.insert(Box::pin(RunningFallback {
-                future: plan.answer.start(saved_request, &mut cause, plan.deadline),
+                future: saved.answer.start(request, &mut cause, saved.deadline),
                 failed: Some((result, cause)),
             }))
         };

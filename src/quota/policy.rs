@@ -34,8 +34,10 @@ pub(super) struct Policy {
     pause: Pause,
     margin: Margin,
     pub(super) queues: Queues,
-    calls: u64,
-    /// The number of calls that are larger than a limit, and wait or are in flight.
+    /// The total of calls charged so far. It is also the number of the newest call.
+    charged_calls: u64,
+    /// The number of oversized calls that are waiting or in flight. A call is oversized if it costs
+    /// more than a whole limit.
     oversized: u32,
 }
 
@@ -92,7 +94,7 @@ impl Policy {
             pause: Pause::default(),
             margin: Margin::new(now),
             queues: Queues::default(),
-            calls: 0,
+            charged_calls: 0,
             oversized: 0,
         }
     }
@@ -203,7 +205,7 @@ impl Policy {
             charge,
             used,
             is_rejected: report.exceeded.is_some(),
-            newest_call: self.calls,
+            newest_call: self.charged_calls,
             ledger: &self.ledger,
             config: &self.config,
             now,
@@ -275,13 +277,13 @@ impl Policy {
     fn pass(&mut self, call: &Call, named_wait: NamedWait, now: Instant) -> Decision {
         let mut probes_reset = self.named.charge_call(named_wait, now);
         self.for_each_dimension(|state| probes_reset |= state.charge_call(call.estimate));
-        self.calls = self.calls.saturating_add(1);
+        self.charged_calls = self.charged_calls.saturating_add(1);
         self.oversized = self.oversized.saturating_add(call.is_oversized.into());
         Decision::Pass(Charge {
             estimate: call.estimate,
             route: call.route,
             limit: named_wait.limit,
-            number: self.calls,
+            number: self.charged_calls,
             charged: now,
             checkpoint: self.ledger.charge_call(call.estimate),
             is_oversized: call.is_oversized,
@@ -308,7 +310,9 @@ impl Policy {
         self.for_each_dimension(|state| state.advance(max_age, now));
         self.ledger.advance(now);
         self.margin.advance(self.queues.waiting() > 0, now);
-        let last_waiting = self.calls.saturating_add(self.queues.waiting().into());
+        let last_waiting = self
+            .charged_calls
+            .saturating_add(self.queues.waiting().into());
         self.pause.advance(last_waiting, max_age, now);
     }
 

@@ -26,9 +26,9 @@ impl CallSettings {
         }
     }
 
-    /// Restores the settings from the number that [`pack`](Self::pack) returned.
+    /// Returns the default settings with this number of attempts.
     #[inline]
-    pub(super) fn unpack(attempts: NonZeroU64) -> Self {
+    pub(super) fn default_with_attempts(attempts: NonZeroU64) -> Self {
         Self {
             attempts: u32::try_from(attempts.get()).unwrap_or(u32::MAX),
             nested: Nested::PassThrough,
@@ -38,10 +38,10 @@ impl CallSettings {
         }
     }
 
-    /// Returns the settings as one number, which a call can read with one atomic load. That number
-    /// is `attempts`. Returns `None` unless the other fields have their defaults.
-    pub(super) fn pack(&self) -> Option<NonZeroU64> {
-        NonZeroU64::new(self.attempts.into()).filter(|it| Self::unpack(*it) == *self)
+    /// Returns `attempts` if all other fields have their defaults. That number then stands for all
+    /// these settings, so a call can read them with one atomic load.
+    pub(super) fn attempts_if_rest_is_default(&self) -> Option<NonZeroU64> {
+        NonZeroU64::new(self.attempts.into()).filter(|it| Self::default_with_attempts(*it) == *self)
     }
 }
 
@@ -52,13 +52,16 @@ mod tests {
     #[test]
     fn default_settings_can_be_packed_and_unpacked() {
         let settings = CallSettings::of(&RetryConfig::default());
-        let packed = settings.pack();
-        assert_eq!(packed.map(CallSettings::unpack), Some(settings));
+        let packed = settings.attempts_if_rest_is_default();
+        assert_eq!(
+            packed.map(CallSettings::default_with_attempts),
+            Some(settings)
+        );
     }
 
     #[test]
     fn settings_of_a_disabled_layer_cannot_be_packed() {
         let disabled = CallSettings::of(&RetryConfig::default().enabled(false));
-        assert_eq!(disabled.pack(), None);
+        assert_eq!(disabled.attempts_if_rest_is_default(), None);
     }
 }

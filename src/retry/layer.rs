@@ -72,7 +72,7 @@ impl<S> Shared<S> {
     #[inline]
     pub(super) fn call_settings(&self) -> CallSettings {
         match self.handle.shared.packed_settings.get() {
-            Some(packed) => CallSettings::unpack(packed),
+            Some(packed) => CallSettings::default_with_attempts(packed),
             None => CallSettings::of(&self.settings().get()),
         }
     }
@@ -127,7 +127,9 @@ impl RetryLayer {
             budget: Arc::downgrade(&budget),
             has_own_budget: Toggle::new(false),
             stack_deadline: StackDeadline::default(),
-            packed_settings: PackedSettings::new(CallSettings::of(&config).pack()),
+            packed_settings: PackedSettings::new(
+                CallSettings::of(&config).attempts_if_rest_is_default(),
+            ),
             settings: Settings::new(config),
             counters: RetryCounters::new(Labels::new("retry", name.into())),
             batch_state: BatchState::new(),
@@ -342,7 +344,7 @@ impl LayerControl for RetryHandle {
             debug_assert_eq!(result, Ok(()), "the settings were checked");
         }
         let shared = &self.shared;
-        let packed = CallSettings::of(&config).pack();
+        let packed = CallSettings::of(&config).attempts_if_rest_is_default();
         shared
             .packed_settings
             .change(packed, || shared.settings.set(config));

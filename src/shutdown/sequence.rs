@@ -24,10 +24,11 @@ use super::{ShutdownConfig, ShutdownError, Stop, TaskOutput, signals};
 #[must_use = "the tasks are aborted unless `run` is awaited"]
 pub struct Shutdown {
     config: ShutdownConfig,
-    /// Makes `begin` ready at the signal. Completes at a Ctrl-C during the shutdown, which aborts
-    /// the remaining work.
+    /// Makes `requested` ready at the signal. Completes at a Ctrl-C during the shutdown, which
+    /// aborts the remaining work.
     signals: Pin<Box<dyn Future<Output = ()> + Send>>,
-    begin: Stop,
+    /// Ready once a signal has requested the shutdown.
+    requested: Stop,
     /// Called when the shutdown begins. Each makes one readiness probe fail.
     readiness_hooks: Vec<Box<dyn FnOnce() + Send>>,
     idempotency: IdempotencyLayers,
@@ -47,11 +48,11 @@ impl Shutdown {
     /// Outside of a tokio runtime with I/O enabled.
     pub fn new(config: ShutdownConfig) -> Result<Self, ConfigError> {
         config.validate()?;
-        let (trigger, begin) = Stop::pair();
+        let (trigger, requested) = Stop::pair();
         let signals = signals::listen(trigger).map_err(|error| {
             ConfigError::new("signals", error, "available, or use `Shutdown::on`")
         })?;
-        Ok(Self::with_signals(config, begin, signals))
+        Ok(Self::with_signals(config, requested, signals))
     }
 
     /// Creates a shutdown that begins when `signal` is ready, for tests and for signals of your
@@ -64,24 +65,24 @@ impl Shutdown {
         config: ShutdownConfig,
     ) -> Result<Self, ConfigError> {
         config.validate()?;
-        let (trigger, begin) = Stop::pair();
+        let (trigger, requested) = Stop::pair();
         let signals = async move {
             signal.await;
             drop(trigger);
             pending::<()>().await;
         };
-        Ok(Self::with_signals(config, begin, signals))
+        Ok(Self::with_signals(config, requested, signals))
     }
 
     fn with_signals(
         config: ShutdownConfig,
-        begin: Stop,
+        requested: Stop,
         signals: impl Future<Output = ()> + Send + 'static,
     ) -> Self {
         Self {
             config,
             signals: Box::pin(signals),
-            begin,
+            requested,
             readiness_hooks: Vec::new(),
             idempotency: IdempotencyLayers::default(),
             servers: Stop::pair(),
@@ -182,7 +183,7 @@ impl Shutdown {
         let (config, mut idempotency, mut tasks) = (self.config, self.idempotency, self.tasks);
         let labels = Labels::new("shutdown", "process".into());
         let steps = async {
-            race(self.begin, tasks.until_failure()).await;
+            race(self.requested, tasks.until_failure()).await;
             let limit = config.limit;
             event(
                 &labels,

@@ -200,7 +200,7 @@ fn derive_dependent_settings(configs: &mut [PartConfig], is_client: bool) {
 /// Returns the shortest timeout of a server under which this layer's settings can take effect.
 fn min_timeout(config: &PartConfig) -> Duration {
     match config {
-        PartConfig::DeadlineServer(own) => own.explicit_default_time(),
+        PartConfig::DeadlineServer(own) => own.default_time_or_zero(),
         // Inverts the rule that an unset `idle` is at most half of the timeout.
         PartConfig::RequestBody(own) if own.enabled && own.idle.is_set() => {
             own.idle.checked_mul(2).unwrap_or_default()

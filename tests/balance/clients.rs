@@ -224,7 +224,7 @@ async fn request_gets_the_host_and_the_prefix_of_its_endpoint() -> Result<(), Bo
 }
 
 #[tokio::test]
-async fn layer_has_the_same_order_of_keys() -> Result<(), BoxError> {
+async fn layer_maps_keys_to_the_same_endpoints_as_a_pool() -> Result<(), BoxError> {
     let url = |number| Endpoint::url(format!("http://e{number}")).unwrap();
     let layer = BalanceLayer::http("stock", [url(0)], BalanceConfig::default())?;
     let layer = layer.by_key(|head| head.uri.query().map(str::to_owned));

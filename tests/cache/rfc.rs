@@ -251,7 +251,7 @@ async fn write_that_lost_to_another_one_invalidates_its_url() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn late_call_gets_no_response_that_was_stale_for_it() {
+async fn call_that_joins_a_fetch_late_gets_no_stale_response() {
     for (control, text) in [
         ("no-cache", "2"),
         ("max-age=0", "2"),

@@ -45,7 +45,7 @@ fn store() -> crate::map_store::Node {
 }
 
 #[test]
-fn bypassed_requests_have_the_labels_reason_and_why() {
+fn bypass_counter_has_its_cause_under_both_label_names() {
     let recorder = DebuggingRecorder::new();
     metrics::with_local_recorder(&recorder, || {
         runtime().block_on(async {

@@ -237,7 +237,7 @@ async fn key_that_done_only_wrote_does_not_run_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failed_function_runs_again_only_if_that_is_set() {
+async fn failed_function_reruns_only_with_release_or_at_least_once() {
     let release = RecordValue::new().on_error(OnError::Release);
     for (once, runs_again) in [
         (once(IdempotencyConfig::at_most_once()), false),

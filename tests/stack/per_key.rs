@@ -212,7 +212,7 @@ async fn end_of_a_service_frees_only_its_own_transport() -> Result<(), BoxError>
 }
 
 #[tokio::test(start_paused = true)]
-async fn long_keys_are_kept_short_and_apart() -> Result<(), BoxError> {
+async fn long_keys_are_shortened_and_stay_distinct() -> Result<(), BoxError> {
     let partners = PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?;
     let client = partners.layer(tower::service_fn(async |_: Request<String>| {
         Ok::<_, Infallible>(Response::new(String::new()))

@@ -188,7 +188,11 @@ where
             granted = self.attempt(now, Proposer::start).await;
         }
         granted.map_err(|failed| {
-            let FailedAttempt { why, retry, source } = failed;
+            let FailedAttempt {
+                why,
+                retry_delay: retry,
+                source,
+            } = failed;
             match why {
                 Abandoned::Exhausted => AcquireError::Exhausted,
                 Abandoned::Taken { by } => AcquireError::Taken {

@@ -103,7 +103,7 @@ impl DeadlineServerConfig {
     /// Returns the time of a request without a deadline, or zero if `default_time` is not set or
     /// the layer is off.
     #[cfg(feature = "stack")]
-    pub(crate) fn explicit_default_time(&self) -> Duration {
+    pub(crate) fn default_time_or_zero(&self) -> Duration {
         if self.enabled && self.default_time != Duration::MAX {
             self.default_time.min(self.max)
         } else {

@@ -79,7 +79,7 @@ async fn fenced_transaction_delays_terms_but_not_renewals() {
 
 /// The time limit of the fence does not outlast the transaction, nor exceed a lower one.
 #[tokio::test]
-async fn fence_limits_only_its_transaction() {
+async fn idle_timeout_of_a_fence_ends_with_its_transaction() {
     let postgres = Postgres::start().await;
     let database = postgres.database().await;
     let mut lease = lease(&database, "a");

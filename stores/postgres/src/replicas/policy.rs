@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn replica_of_an_old_timeline_serves_no_new_user() {
+    fn session_without_a_position_avoids_replica_of_old_timeline() {
         let (mut policy, new) = (Policy::new(1, TIMELINE_TTL), Position::default());
         let unknown = policy.admit_replica(replica(7, 2, 1), new);
         assert_eq!(unknown, Err(Reason::Unavailable), "invariant 5");

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn read_on_a_replica_includes_the_record_in_replay() {
+    fn replica_position_includes_the_wal_record_being_replayed() {
         assert_eq!(lsn("replica 7 1 800 800 0"), 800);
         assert_eq!(lsn("replica 7 1 800 900 0"), 801);
         // The replica reads an archive, or its own files after a restart.

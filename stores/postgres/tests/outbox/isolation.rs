@@ -191,7 +191,7 @@ async fn outage_sets_nothing_aside() {
 }
 
 #[tokio::test]
-async fn deliveries_before_an_outage_set_nothing_aside() {
+async fn outage_right_after_a_delivery_dead_letters_no_message() {
     // The outage begins within the messages of a key, or between two claims.
     for (key, claimed) in [("same", 32), ("other", 1)] {
         let fixture = Fixture::new().await;
