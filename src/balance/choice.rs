@@ -102,8 +102,9 @@ impl Contender<'_> {
         (self.load(other) + 1.0 + added_load) * self.penalty
     }
 
-    /// Returns the calls in flight plus the open streams. An unhealthy endpoint loses its streams
-    /// and looks idle. So if `other` is worse, this counts no more streams than `other` has.
+    /// Returns the calls in flight plus the open streams. If `other` is less healthy, the streams
+    /// are capped at its number of streams. Otherwise an endpoint whose streams have failed would
+    /// look idle, and win.
     fn load(&self, other: &Self) -> f64 {
         let streams = if other.penalty > WORSE_PENALTY_RATIO * self.penalty {
             self.streams.min(other.streams)
@@ -206,7 +207,9 @@ impl Candidates {
         let most_streams = streams.max().unwrap_or(0);
         let scored = self.spans.iter().filter_map(|span| {
             let member = members.get(span.index)?;
-            // Streams on healthy endpoints must not push their keys to an unhealthy endpoint.
+            // An unhealthy endpoint counts as having as many streams as the busiest endpoint.
+            // Otherwise it would seem to have capacity, and get the keys of healthy endpoints that
+            // are full of streams.
             let streams = match member.streams.load(now.at) {
                 own if own < most_streams
                     && member.averages(now).penalty() > WORSE_PENALTY_RATIO =>

@@ -1,10 +1,10 @@
 //! The circuit that the services and handles of a layer share.
 //!
-//! Most calls use only the [`Shards`]. These also take the lock of the policy:
+//! Most calls use only the [`Shards`]. The lock of the policy is also needed for:
 //!
 //! - calls that fail, are slow or are cancelled,
 //! - probes, and calls during a ramp,
-//! - the handle, and
+//! - the methods of the handle, and
 //! - once per `slow_duration`, a check for calls in flight that are already slow.
 //!
 //! The lock order is: policy, shards, count window. The shards get a new phase while the policy is
@@ -96,10 +96,7 @@ impl Circuit {
 
     /// Admits or rejects a call.
     #[inline(always)]
-    #[expect(
-        clippy::inline_always,
-        reason = "a permit that is returned in memory must be copied"
-    )]
+    #[expect(clippy::inline_always, reason = "avoids a copy of the permit")]
     pub(super) fn admit(&self, now: Instant) -> Result<Permit, Rejected> {
         let labels = self.reports.calls.labels();
         self.log.observe_call(labels, &self.shards, now);

@@ -104,10 +104,7 @@ impl Shards {
 
     /// Admits or rejects a call. Returns `None` if the policy must decide.
     #[inline(always)]
-    #[expect(
-        clippy::inline_always,
-        reason = "a permit that is returned in memory must be copied"
-    )]
+    #[expect(clippy::inline_always, reason = "avoids a copy of the permit")]
     pub(super) fn admit(&self, now: Instant) -> Option<Result<Permit, Rejected>> {
         let nanos = self.nanos(now);
         let mut shard = self.by_thread.mine().lock();

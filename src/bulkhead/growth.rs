@@ -40,8 +40,8 @@ pub(super) struct Growth {
     rises: u32,
     /// The number of groups of calls since `reference` was replaced.
     groups_since_reference: u32,
-    /// True if even the fastest call of the last group took over [`QUEUED_LATENCY_SHARE`] of the
-    /// mean.
+    /// True if even the fastest call of the last group took more than [`QUEUED_LATENCY_SHARE`] of
+    /// the mean latency.
     are_all_delayed: bool,
 }
 

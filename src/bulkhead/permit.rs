@@ -30,10 +30,7 @@ pub struct Permit {
 impl Permit {
     /// Creates the permit of a call that the semaphore has admitted.
     #[inline(always)]
-    #[expect(
-        clippy::inline_always,
-        reason = "a permit that is returned in memory must be copied"
-    )]
+    #[expect(clippy::inline_always, reason = "avoids a copy of the permit")]
     pub(super) fn new(
         call_guard: CallGuard<Shared, ShardedRef<Shared>>,
         cell: Option<Arc<PermitCell>>,

@@ -18,6 +18,7 @@ pub struct ChaosConfig {
     pub(super) fail: Ratio,
     pub(super) hang: Ratio,
     pub(super) lose_response: Ratio,
+    /// The share of calls that get the response of `ChaosLayer::with_response`.
     pub(super) respond: Ratio,
     pub(super) delay: Ratio,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]

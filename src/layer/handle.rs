@@ -62,7 +62,8 @@ pub(crate) trait LayerControl {
     }
 
     /// Returns the overrides from settings files, if the layer tracks them itself. A reload then
-    /// keeps changes made through the handle, unless that layer's table changed.
+    /// keeps changes made through the handle, unless the file's TOML table for this layer has
+    /// changed.
     fn file_overrides(&self) -> Option<&FileOverrides<Self::Config>> {
         None
     }

@@ -135,7 +135,8 @@ impl LimitBalance {
         }
     }
 
-    /// Deducts the cost of a call. Returns true if the call probes a used-up limit after its reset.
+    /// Deducts the cost of a call. Returns true if the call is a probe: no units remain, but the
+    /// reported reset time has passed. The call is then sent to get a new report.
     pub(super) fn charge_call(&mut self, cost: f64) -> bool {
         let is_used_up = self.units < cost.max(1.0);
         self.units -= cost;

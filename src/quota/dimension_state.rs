@@ -59,7 +59,8 @@ pub(super) struct Charge {
     pub(super) probes_pause: Option<Duration>,
     /// True if the call passed a used-up limit after its reset.
     pub(super) probes_reset: bool,
-    /// True if the call passed a used-up named limit that may not be its own.
+    /// True if the call was sent although a named limit is used up, to find out whether that limit
+    /// applies to the call's route.
     pub(super) probes_route: bool,
 }
 

@@ -48,7 +48,8 @@ impl Ledger {
         let meters = limits.list().iter().zip(times);
         let meters = meters.map(|(limit, ((confirmed, share), unreported))| {
             let most = Duration::from_nanos(limit.capacity).saturating_add(limits.max_wait());
-            // Units that the local share has already refilled need not be reported.
+            // Report at most the usage that still counts against this process's share of the limit.
+            // Older usage has expired.
             let in_share = share.saturating_sub(call.now);
             let owed = in_share.checked_div(call.processes.into()).unwrap_or(0);
             Meter {

@@ -156,7 +156,8 @@ pub(super) fn decode_ids(digits: &[u8; 48]) -> Option<[u8; 24]> {
     decode(digits)
 }
 
-/// Encodes each byte as two lower-case digits. Not inlined, for the same reason.
+/// Encodes each byte as two lower-case digits. Not inlined: inlined, the compiler does not
+/// vectorize it.
 #[inline(never)]
 pub(super) fn encode<const N: usize, const DIGITS: usize>(bytes: &[u8; N]) -> [u8; DIGITS] {
     const { assert!(DIGITS == 2 * N) };

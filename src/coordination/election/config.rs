@@ -25,11 +25,13 @@ impl Default for ElectionConfig {
 }
 
 impl<S> ElectionConfig<S> {
-    /// Seals a resource at the start of each term, before any watcher or campaign is notified. The
-    /// lease is renewed in the meantime.
+    /// Seals a resource at the start of each term, so that it rejects the writes of earlier
+    /// leaders. Watchers and campaigns are notified only after that. The lease is renewed in the
+    /// meantime.
     ///
-    /// If the seal fails, or takes longer than the first lease may be used, the election releases
-    /// the lease and campaigns again after a pause.
+    /// Sealing must end one `margin` before the term's first lease expires; renewals do not extend
+    /// that time. If it fails or is late, the election releases the lease and campaigns again after
+    /// a pause.
     pub fn sealing<T: Seal>(self, seal: T) -> ElectionConfig<T> {
         ElectionConfig {
             seal,

@@ -71,7 +71,8 @@ impl ReuseRules {
         let permissions = ["public", "must-revalidate", "s-maxage"];
         let is_permitted = !(has_layers || request.contains_key(AUTHORIZATION))
             || permissions.into_iter().any(|name| directives.has(name));
-        // `Expires: 0` and `max-age=0` are common ways to forbid caching.
+        // A response that is stale on arrival is shared only if one of these directives allows it.
+        // Servers often send such a response, as with `max-age=0`, to forbid caching.
         let reuses = ["public", "stale-while-revalidate", "stale-if-error"];
         let is_for_reuse = life.is_fresh(fetch.config, fetch.received)
             || reuses.into_iter().any(|name| directives.has(name));
