@@ -24,7 +24,7 @@ use super::{Code, pushback};
 /// | `UNIMPLEMENTED` | success | the service is reachable and does not have the method |
 /// | `ABORTED` | success | the call lost a conflict; the caller must retry at a higher level, such as the whole transaction (`code.proto`) |
 /// | `ABORTED` with a wait in `grpc-retry-pushback-ms` | transient failure, not counted by a breaker | the server allows a retry of this same call, for example a duplicate of a request that is still running |
-/// | `FAILED_PRECONDITION` with `idempotency-status` | transient failure, not retried; a breaker counts `outcome_unknown` only on a retry, and never `result_unavailable` | the first call with the key may have run, so this is not a decision of the handler |
+/// | `FAILED_PRECONDITION` with `idempotency-status` | transient failure, not retried; a breaker counts `outcome_unknown` (with your own key, only on a retry), and never `result_unavailable` | the first call with the key may have run, so this is not a decision of the handler |
 /// | `INVALID_ARGUMENT`, `NOT_FOUND`, `ALREADY_EXISTS`, `PERMISSION_DENIED`, `FAILED_PRECONDITION`, `OUT_OF_RANGE`, `UNAUTHENTICATED` | success | the service processed the request and rejected it, as with an HTTP 4xx |
 ///
 /// [`transient`](Self::transient), [`answers`](Self::answers) and [`uncounted`](Self::uncounted)

@@ -15,7 +15,7 @@ use super::key_status::mark_replay;
 /// | 403 with a wait | as 429 | if a retry is safe | no |
 /// | 408 | transient failure | if a retry is safe | yes |
 /// | 409 with a wait | transient failure: it conflicts with another request | if a retry is safe | no |
-/// | 409 with `Idempotency-Status: outcome_unknown` | transient failure: the first request with the key has failed | no | only on a retry: on a first attempt, the failure belongs to an earlier call |
+/// | 409 with `Idempotency-Status: outcome_unknown` | transient failure: the first request with the key has failed | no | yes if the stack has generated the key. With your own key, only on a retry: on a first attempt, the failure belongs to an earlier call |
 /// | 409 with `Idempotency-Status: result_unavailable` | transient failure: the request has run, and its response is lost | no | no |
 /// | 421 | transient failure: the wrong server got the request and did not run it (RFC 9110, 15.5.20) | any method | no |
 /// | 425 | transient failure: the request came too early (RFC 8470) | if a retry is safe | no |
@@ -40,8 +40,9 @@ use super::key_status::mark_replay;
 /// `x-should-retry` and `Stripe-Should-Retry` override the table for statuses of 400 and above.
 /// `false` stops the retries. `true` turns a success into a transient failure that a breaker does
 /// not count. The request is still retried only if a retry is safe. A response with
-/// `Idempotency-Replayed: true` is never retried, and its wait is ignored. A breaker counts it only
-/// if it is the response to a retry, because an earlier call may have stored it long ago.
+/// `Idempotency-Replayed: true` is never retried, and its wait is ignored. A breaker counts such a
+/// failure if the stack has generated the key. With your own key, it counts the failure only on a
+/// retry, because an earlier call may have stored it long ago.
 ///
 /// [`transport::outcome`] classifies errors. A request that was never sent is retried whatever its
 /// method. A mistake of the caller is neither retried nor counted. Enable the feature that is named
