@@ -79,35 +79,44 @@ impl LeaderElection {
     ///
     /// Returns the election, and the acceptor that responds to the other nodes. `send` sends a
     /// request to the acceptor of the node at an address, and returns its response. Over HTTP, with
-    /// axum and the feature `serde`:
+    /// axum and the features `serde` and `shutdown`:
     ///
     /// ```no_run
     /// use axum::{Json, Router, http::StatusCode, routing::post};
     /// use mainstay::coordination::{LeaderElection, LeaseRequest, LeaseResponse};
+    /// use mainstay::shutdown::{Shutdown, ShutdownConfig};
     /// use tower::{BoxError, ServiceExt as _};
     ///
     /// # async fn send_invoices() {}
-    /// # async fn serve(_: Router) {}
-    /// async fn send(url: String, request: LeaseRequest) -> Result<LeaseResponse, BoxError> {
+    /// async fn send(node: String, request: LeaseRequest) -> Result<LeaseResponse, BoxError> {
     ///     // With reqwest:
+    ///     // let url = format!("http://{node}/lease");
     ///     // let response = client.post(url).json(&request).send().await?;
     ///     // Ok(response.error_for_status()?.json().await?)
     /// #   std::future::pending().await
     /// }
     ///
     /// # async fn run() -> Result<(), BoxError> {
-    /// let nodes = ["http://10.0.0.1/lease", "http://10.0.0.2/lease", "http://10.0.0.3/lease"];
+    /// let nodes = ["10.0.0.1:7000", "10.0.0.2:7000", "10.0.0.3:7000"];
     /// let (me, folder) = (nodes[0], "/var/lib/billing");
     /// let (election, acceptor) = LeaderElection::among("invoices", nodes, me, folder, send)?;
     /// let lease = async move |Json(request)| {
     ///     let response = acceptor.oneshot(request).await;
     ///     response.map(Json).map_err(|_| StatusCode::SERVICE_UNAVAILABLE)
     /// };
-    /// tokio::spawn(serve(Router::new().route("/lease", post(lease))));
-    /// election.lead(|_term| send_invoices()).await?;
+    /// let votes: Router = Router::new().route("/lease", post(lease));
+    /// let listener = tokio::net::TcpListener::bind(me).await?;
+    /// Shutdown::new(ShutdownConfig::default())?
+    ///     .worker("votes", |stop| axum::serve(listener, votes).with_graceful_shutdown(stop))
+    ///     .leader(&election, |_term| send_invoices())
+    ///     .run()
+    ///     .await?;
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// Stop the acceptor together with the election, as this example does. Otherwise a node that is
+    /// shutting down can vote for its successor, which may lose its term when that node exits.
     ///
     /// Three nodes tolerate the failure of one, five nodes the failure of two. All nodes need the
     /// same list, in any order. The list must not change during the life of the election, so stop
