@@ -23,7 +23,6 @@ fn at_least_once() -> IdempotencyConfig {
     IdempotencyConfig::at_least_once()
 }
 
-/// Fault 1.
 #[tokio::test(start_paused = true)]
 async fn concurrent_duplicate_is_rejected_with_a_retry_hint() {
     let app = App::new(at_most_once(), [Act::RespondAfter(SECOND)]);
@@ -41,7 +40,7 @@ async fn concurrent_duplicate_is_rejected_with_a_retry_hint() {
     assert_eq!(app.handler.runs(), 1);
 }
 
-/// Fault 1: an execution may end at any moment, long before its lease.
+/// An execution may end at any moment, long before its lease.
 #[tokio::test(start_paused = true)]
 async fn retry_hint_does_not_depend_on_the_lease() {
     let config = at_most_once().lease(LEASE * 4);
@@ -57,7 +56,6 @@ async fn retry_hint_does_not_depend_on_the_lease() {
     assert_eq!(hints, [SECOND; 2]);
 }
 
-/// Fault 5.
 #[tokio::test(start_paused = true)]
 async fn reused_key_is_rejected_in_every_state() {
     for config in [at_most_once(), at_least_once()] {
@@ -89,7 +87,6 @@ async fn reused_key_is_rejected_in_every_state() {
     }
 }
 
-/// Fault 7.
 #[tokio::test(start_paused = true)]
 async fn handler_continues_after_its_caller_leaves() {
     let app = App::new(at_most_once(), [Act::RespondAfter(SECOND)]);
@@ -104,8 +101,7 @@ async fn handler_continues_after_its_caller_leaves() {
     assert_eq!(app.layer.handle().snapshot().executing(), 0);
 }
 
-/// Faults 7 and 16: the caller leaves while the claim is pending. The claim is released, and
-/// nothing runs.
+/// The caller leaves while the claim is pending. The claim is released, and nothing runs.
 #[tokio::test(start_paused = true)]
 async fn caller_that_leaves_during_the_claim_frees_the_key() {
     for fault in [
@@ -137,7 +133,6 @@ async fn unpolled_call_claims_nothing() {
     assert_eq!(app.node.operations(Op::Claim), 0);
 }
 
-/// Fault 8.
 #[tokio::test(start_paused = true)]
 async fn handler_panic_reaches_the_caller_and_outcome_is_unknown() {
     for (config, after) in [(at_most_once(), None), (at_least_once(), Some("run 2"))] {
@@ -166,7 +161,6 @@ async fn handler_panic_reaches_the_caller_and_outcome_is_unknown() {
     }
 }
 
-/// Fault 20.
 #[tokio::test(start_paused = true)]
 async fn result_is_stored_after_the_store_lost_its_data() {
     let app = App::new(at_most_once(), [Act::RespondAfter(SECOND)]);
@@ -180,7 +174,6 @@ async fn result_is_stored_after_the_store_lost_its_data() {
     assert!(app.call(pay()).await.unwrap().is_replay);
 }
 
-/// Fault 24.
 #[tokio::test(start_paused = true)]
 async fn unreadable_request_claims_nothing() {
     let app = App::new(at_most_once(), []);
@@ -199,7 +192,6 @@ async fn unreadable_request_claims_nothing() {
     assert_eq!(app.handler.runs(), 0);
 }
 
-/// Fault 28.
 #[tokio::test(start_paused = true)]
 async fn scopes_share_no_keys_and_missing_scope_is_rejected() {
     let app = App::new(at_most_once(), []);
@@ -222,7 +214,7 @@ async fn scopes_share_no_keys_and_missing_scope_is_rejected() {
     assert!(!app.call(split("x", "y|z")).await.unwrap().is_replay);
 }
 
-/// Fault 30: a request without a key needs no scope either.
+/// A request without a key needs no scope either.
 #[tokio::test(start_paused = true)]
 async fn request_without_a_key_is_forwarded() {
     let app = App::new(at_most_once(), [Act::Respond, Act::Fail, Act::Respond]);
@@ -233,7 +225,6 @@ async fn request_without_a_key_is_forwarded() {
     assert_eq!(app.node.operations(Op::Claim), 0);
 }
 
-/// Fault 33.
 #[tokio::test(start_paused = true)]
 async fn result_is_replayed_until_its_retention_ends() {
     let config = at_most_once().retention(SECOND * 600);

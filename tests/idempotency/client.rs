@@ -43,7 +43,6 @@ fn request(method: Method) -> Request<Full<Bytes>> {
     request
 }
 
-/// Fault 44.
 #[tokio::test(start_paused = true)]
 async fn attempts_share_a_key_and_calls_do_not() {
     let seen = Seen::default();

@@ -24,7 +24,7 @@ fn waiting(max: Duration) -> IdempotencyConfig {
     at_most_once().duplicates(Duplicates::Wait { max })
 }
 
-/// Fault 24: an endless body is read until the caller's deadline, and nothing is claimed.
+/// An endless body is read until the caller's deadline, and nothing is claimed.
 #[tokio::test(start_paused = true)]
 async fn reading_a_request_ends_at_the_deadline() {
     let app = App::new(at_most_once(), []);
@@ -37,7 +37,7 @@ async fn reading_a_request_ends_at_the_deadline() {
     assert_eq!((app.node.operations(Op::Claim), app.handler.runs()), (0, 0));
 }
 
-/// Fault 19: the wait for the store ends at the deadline, and the claim is released.
+/// The wait for the store ends at the deadline, and the claim is released.
 #[tokio::test(start_paused = true)]
 async fn wait_for_a_claim_ends_at_the_deadline() {
     for fault in [Fault::Hang, Fault::SlowReply(MS * 900), Fault::LoseReply] {
@@ -54,7 +54,7 @@ async fn wait_for_a_claim_ends_at_the_deadline() {
     }
 }
 
-/// Faults 4 and 19: a store that hangs does not prolong the maximum wait.
+/// A store that hangs does not prolong the maximum wait.
 #[tokio::test(start_paused = true)]
 async fn waiter_is_rejected_in_time_while_the_store_hangs() {
     let app = App::new(waiting(SECOND), [Act::Hang]);
@@ -67,8 +67,8 @@ async fn waiter_is_rejected_in_time_while_the_store_hangs() {
     assert_eq!(app.layer.handle().snapshot().waiting(), 0);
 }
 
-/// Fault 15, with `StoreDown::Run`: a duplicate that waits does not run beside the first request if
-/// the store fails.
+/// With `StoreDown::Run`, a duplicate that waits does not run beside the first request if the store
+/// fails.
 #[tokio::test(start_paused = true)]
 async fn waiter_never_runs_without_a_claim() {
     let config = waiting(SECOND * 10).store_down(StoreDown::Run);
@@ -83,7 +83,7 @@ async fn waiter_never_runs_without_a_claim() {
     assert_eq!(app.handler.runs(), 1);
 }
 
-/// Faults 7 and 16: also if only one execution, and so one background task, is allowed.
+/// With one execution, only one background task is allowed too.
 #[tokio::test(start_paused = true)]
 async fn abandoned_claim_is_released_with_one_execution_allowed() {
     let app = App::new(at_most_once().executions(1), []);
@@ -95,8 +95,8 @@ async fn abandoned_claim_is_released_with_one_execution_allowed() {
     assert_eq!(text(&app.call(pay()).await), "run 1");
 }
 
-/// Faults 7 and 16: the store continues a claim after its caller has gone. The claim is released as
-/// soon as it is granted.
+/// The store continues a claim after its caller has gone. The claim is released as soon as it is
+/// granted.
 #[tokio::test(start_paused = true)]
 async fn abandoned_claim_is_released_when_it_is_granted() {
     let app = App::new(at_most_once(), []);
@@ -109,8 +109,7 @@ async fn abandoned_claim_is_released_when_it_is_granted() {
     assert_eq!(text(&app.call(pay()).await), "run 1");
 }
 
-/// Fault 16: the store applies a claim after its release. Nothing ran, so the key must not count as
-/// lost.
+/// The store applies a claim after its release. Nothing ran, so the key must not count as lost.
 #[tokio::test(start_paused = true)]
 async fn claim_that_arrives_after_its_release_is_released_again() {
     for config in [at_most_once(), at_most_once().executions(1)] {
@@ -153,8 +152,7 @@ async fn store_panic_is_raised_once_and_frees_the_key() {
     assert_eq!(text(&app.call(pay()).await), "run 1");
 }
 
-/// Fault 14: the heartbeat cannot run while the handler blocks its thread. `is_lease_lost` is still
-/// correct.
+/// The heartbeat cannot run while the handler blocks its thread. `is_lease_lost` is still correct.
 #[tokio::test(start_paused = true)]
 async fn blocked_handler_sees_its_lost_lease() {
     let app = App::new(at_most_once(), []);
@@ -171,7 +169,7 @@ async fn blocked_handler_sees_its_lost_lease() {
     assert_eq!(result.unwrap_err().to_string(), "false true");
 }
 
-/// Fault 14: a handler that keeps its execution after the end does not see a lost lease later.
+/// A handler that keeps its execution after the end does not see a lost lease later.
 #[tokio::test(start_paused = true)]
 async fn lease_cannot_be_lost_after_the_execution_ended() {
     let app = App::new(at_most_once(), []);
@@ -184,8 +182,8 @@ async fn lease_cannot_be_lost_after_the_execution_ended() {
     assert!(!execution.is_lease_lost());
 }
 
-/// Fault 14: if the lease ended before the execution did, it counts as lost, even though the
-/// heartbeat could not report it.
+/// If the lease ended before the execution did, it counts as lost, even though the heartbeat could
+/// not report it.
 #[tokio::test(start_paused = true)]
 async fn lease_state_is_frozen_when_the_execution_ends() {
     let app = App::new(at_most_once(), []);
@@ -207,7 +205,7 @@ async fn lease_state_is_frozen_when_the_execution_ends() {
     }
 }
 
-/// Fault 36: only the clock of the store decides about leases.
+/// Only the clock of the store decides about leases.
 #[tokio::test(start_paused = true)]
 async fn lease_follows_the_clock_of_the_store() {
     let again = IdempotencyConfig::at_least_once()
@@ -234,7 +232,7 @@ async fn lease_follows_the_clock_of_the_store() {
     assert!(late.is_replay, "{late:?}");
 }
 
-/// Fault 28: an empty scope counts as missing.
+/// An empty scope counts as missing.
 #[tokio::test(start_paused = true)]
 async fn empty_scope_is_rejected() {
     let app = App::new(at_most_once(), []);
@@ -246,9 +244,8 @@ async fn empty_scope_is_rejected() {
     assert_eq!((app.node.operations(Op::Claim), app.handler.runs()), (0, 0));
 }
 
-/// Faults 4, 7, 16: the caller leaves after each possible number of polls, with a slow store.
-/// Afterwards, either nothing ran and the key is free, or the request ran once and its result is
-/// stored.
+/// The caller leaves after each possible number of polls, with a slow store. Afterwards, either
+/// nothing ran and the key is free, or the request ran once and its result is stored.
 #[tokio::test(start_paused = true)]
 async fn caller_can_leave_at_any_poll() {
     for (has_other, is_granted_late) in [(false, false), (false, true), (true, false)] {
@@ -308,7 +305,7 @@ async fn caller_can_leave_at_any_poll() {
     }
 }
 
-/// Faults 14 and 16: the lease starts when the claim is sent, however late the response is.
+/// The lease starts when the claim is sent, however late the response is.
 #[tokio::test(start_paused = true)]
 async fn lease_is_measured_from_when_the_claim_was_sent() {
     let slow = Fault::SlowReply(MS * 900);
@@ -323,7 +320,7 @@ async fn lease_is_measured_from_when_the_claim_was_sent() {
     }
 }
 
-/// Fault 17: one lost response causes no rejection, not even with `strict_finish`.
+/// One lost response causes no rejection, not even with `strict_finish`.
 #[tokio::test(start_paused = true)]
 async fn finish_is_repeated_once_before_a_strict_rejection() {
     for fault in [Fault::LoseReply, Fault::Error, Fault::Hang] {

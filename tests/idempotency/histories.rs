@@ -2,7 +2,7 @@
 //! operations. Handlers are slow, panic or give up. Nodes die, clients leave, and keys are purged.
 //! The effects and responses are checked against the guarantees.
 //!
-//! Fault 40, combined with 1, 3, 7 to 18 and 42. `MAINSTAY_SEED=<n>` runs a single history.
+//! `MAINSTAY_SEED=<n>` runs a single history.
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;

@@ -27,7 +27,6 @@ fn waiting() -> IdempotencyConfig {
     at_most_once().duplicates(Duplicates::Wait { max: SECOND * 10 })
 }
 
-/// Fault 38.
 #[tokio::test(start_paused = true)]
 async fn nested_layer_of_the_same_name_does_not_wait() {
     for config in [at_most_once(), waiting()] {
@@ -46,7 +45,7 @@ async fn nested_layer_of_the_same_name_does_not_wait() {
     }
 }
 
-/// Fault 38: also if a layer in between runs without a claim.
+/// A layer between the two nested layers runs without a claim.
 #[tokio::test(start_paused = true)]
 async fn nested_layer_is_found_past_a_bypassed_layer() {
     let (node, down) = (MapStore::default().node(), MapStore::default().node());
@@ -63,8 +62,7 @@ async fn nested_layer_is_found_past_a_bypassed_layer() {
     );
 }
 
-/// Fault 38: layers with another name are independent, even around a third layer with the first
-/// name.
+/// Layers with another name are independent, even around a third layer with the first name.
 #[tokio::test(start_paused = true)]
 async fn layers_with_different_names_share_no_keys() {
     let node = MapStore::default().node();
@@ -83,7 +81,7 @@ fn retry() -> RetryLayer {
     RetryLayer::new("retry", RetryConfig::default().attempts(3)).unwrap()
 }
 
-/// Fault 44: all attempts run under one claim.
+/// All attempts run under one claim.
 #[tokio::test(start_paused = true)]
 async fn retry_inside_runs_under_one_claim() {
     let node = MapStore::default().node();
@@ -99,7 +97,7 @@ async fn retry_inside_runs_under_one_claim() {
     assert!(service.oneshot(pay()).await.unwrap().is_replay);
 }
 
-/// Fault 44: each attempt claims the key again, and a request that ran does not run again.
+/// Each attempt claims the key again, and a request that ran does not run again.
 #[tokio::test(start_paused = true)]
 async fn retry_outside_claims_again_for_each_attempt() {
     let node = MapStore::default().node();
@@ -135,7 +133,6 @@ async fn rejected_execution_frees_its_key() {
     assert!(app.call(pay()).await.unwrap().is_replay);
 }
 
-/// Fault 39.
 #[tokio::test(start_paused = true)]
 async fn drain_waits_for_executions_and_starts_none() {
     let app = App::new(at_most_once(), [Act::Respond, Act::RespondAfter(SECOND)]);
@@ -163,8 +160,7 @@ async fn drain_waits_for_executions_and_starts_none() {
     );
 }
 
-/// Fault 39: an execution that does not end in time continues. It counts as lost when its process
-/// ends.
+/// An execution that does not end in time continues. It counts as lost when its process ends.
 #[tokio::test(start_paused = true)]
 async fn drain_returns_remaining_executions_at_its_deadline() {
     let app = App::new(at_most_once(), [Act::Hang, Act::Hang]);
@@ -176,7 +172,7 @@ async fn drain_returns_remaining_executions_at_its_deadline() {
     assert_eq!(handle.drain(Deadline::within(Duration::ZERO)).await, 2);
 }
 
-/// Fault 39: the runtime ends while executions are running.
+/// The runtime ends while executions are running.
 #[test]
 fn execution_lost_with_its_runtime_is_never_released() {
     let store = MapStore::default();
@@ -239,7 +235,6 @@ fn key_of(app: &App, key: &str) -> StoreKey {
     key.expect("the scope is present")
 }
 
-/// Fault 42.
 #[tokio::test(start_paused = true)]
 async fn purged_key_of_unknown_outcome_runs_again() {
     let app = App::new(at_most_once(), [Act::Reject(Executed::Unknown)]);
@@ -256,7 +251,7 @@ async fn purged_key_of_unknown_outcome_runs_again() {
     assert_eq!(missing, None);
 }
 
-/// Fault 42: the key is purged while its handler runs, and another request claims it.
+/// The key is purged while its handler runs, and another request claims it.
 #[tokio::test(start_paused = true)]
 async fn key_purged_during_its_execution_can_be_claimed() {
     let app = App::new(

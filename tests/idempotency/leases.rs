@@ -18,8 +18,7 @@ fn at_least_once() -> IdempotencyConfig {
     IdempotencyConfig::at_least_once()
 }
 
-/// Faults 9 and 10: a dead process no longer reaches the store, whether or not its handler had an
-/// effect.
+/// A dead process no longer reaches the store, whether or not its handler had an effect.
 #[tokio::test(start_paused = true)]
 async fn on_lapse_decides_after_the_lease_of_a_dead_process() {
     for (config, expected) in [(at_most_once(), None), (at_least_once(), Some(2))] {
@@ -103,7 +102,7 @@ async fn lost_reply_after_a_queue_ends_at_the_store_timeout() {
     assert_eq!(busy.node.operations(Op::Renew), 2);
 }
 
-/// Fault 11: both clients get the stored result, never two different ones.
+/// Both clients get the stored result, never two different ones.
 #[tokio::test(start_paused = true)]
 async fn superseded_execution_returns_the_result_of_the_winner() {
     let store = MapStore::default();
@@ -122,7 +121,7 @@ async fn superseded_execution_returns_the_result_of_the_winner() {
     assert_eq!(first.text, "run 2");
 }
 
-/// Fault 11: the second execution has not ended yet, or never ends.
+/// The second execution has not ended yet, or never ends.
 #[tokio::test(start_paused = true)]
 async fn execution_superseded_by_an_unfinished_one_is_rejected() {
     let store = MapStore::default();
@@ -153,7 +152,6 @@ async fn execution_superseded_by_an_unfinished_one_is_rejected() {
     );
 }
 
-/// Fault 12.
 #[tokio::test(start_paused = true)]
 async fn late_finish_applies_without_a_takeover() {
     for config in [at_most_once(), at_least_once()] {
@@ -168,7 +166,6 @@ async fn late_finish_applies_without_a_takeover() {
     }
 }
 
-/// Fault 13.
 #[tokio::test(start_paused = true)]
 async fn superseded_execution_cannot_release_or_renew() {
     let store = MapStore::default();
@@ -186,7 +183,6 @@ async fn superseded_execution_cannot_release_or_renew() {
     assert_eq!(text(&second.await.unwrap()), "run 1");
 }
 
-/// Fault 14.
 #[tokio::test(start_paused = true)]
 async fn heartbeat_keeps_the_key_for_ten_leases() {
     let app = App::new(
@@ -202,7 +198,7 @@ async fn heartbeat_keeps_the_key_for_ten_leases() {
     assert_eq!(app.handler.runs(), 1);
 }
 
-/// Fault 14: at the ceiling, the handler is notified, the renewals stop, and the lease ends.
+/// At the ceiling, the handler is notified, the renewals stop, and the lease ends.
 #[tokio::test(start_paused = true)]
 async fn renewal_stops_at_the_ceiling() {
     let app = App::new(at_least_once(), [Act::UntilLost]);
@@ -246,7 +242,7 @@ async fn queued_renewal_does_not_delay_the_notice_of_a_lost_lease() {
     assert_eq!(app.node.operations(Op::Renew), 1);
 }
 
-/// Fault 14: the handler is notified no later than another execution can claim the key.
+/// The handler is notified no later than another execution can claim the key.
 #[tokio::test(start_paused = true)]
 async fn unrenewed_lease_is_lost_when_it_ends() {
     for fault in [Fault::Error, Fault::Hang, Fault::Delay(LEASE)] {
@@ -273,8 +269,7 @@ async fn unrenewed_lease_is_lost_when_it_ends() {
     assert!(!execution.is_lease_lost());
 }
 
-/// Faults 13 and 14: the store responds that another execution has the key, or that it does not
-/// know the key.
+/// The store responds that another execution has the key, or that it does not know the key.
 #[tokio::test(start_paused = true)]
 async fn handler_is_notified_when_the_next_renewal_fails() {
     let app = App::new(at_least_once(), [Act::UntilLost]);

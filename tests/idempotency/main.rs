@@ -1,5 +1,4 @@
-//! Tests of the idempotency layer as a service. "Fault" numbers refer to the list in
-//! `docs/decisions/idempotency-claims.md`.
+//! Tests of the idempotency layer as a service.
 
 mod claims;
 mod client;

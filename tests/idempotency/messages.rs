@@ -78,7 +78,6 @@ fn expect_rejection(result: &CallResult) -> Option<Kind> {
     result.as_ref().err()?.rejection().map(Rejection::kind)
 }
 
-/// Fault 41.
 #[tokio::test(start_paused = true)]
 async fn message_in_flight_is_rejected_and_finished_is_acknowledged() {
     let consumer = Consumer::default();
@@ -104,7 +103,6 @@ async fn message_in_flight_is_rejected_and_finished_is_acknowledged() {
     }
 }
 
-/// Fault 41.
 #[tokio::test(start_paused = true)]
 async fn two_consumers_both_process_a_message() {
     let (consumer, node) = (Consumer::default(), MapStore::default().node());
@@ -115,7 +113,6 @@ async fn two_consumers_both_process_a_message() {
     assert_eq!(consumer.runs(), 2);
 }
 
-/// Fault 41.
 #[tokio::test(start_paused = true)]
 async fn failed_message_runs_again_with_the_next_attempt() {
     let consumer = Consumer::default();
@@ -164,7 +161,6 @@ async fn failed_message_does_not_run_again_at_most_once() {
     assert_eq!(consumer.runs(), 1);
 }
 
-/// Fault 41, with a custom fingerprint, response and error handling.
 #[tokio::test(start_paused = true)]
 async fn fingerprint_and_error_handling_can_be_set() {
     let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();

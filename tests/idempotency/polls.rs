@@ -21,8 +21,8 @@ fn at_most_once() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()
 }
 
-/// Fault 7: a request runs after its first poll, even if no second poll follows. Without a first
-/// poll, nothing is claimed.
+/// A request runs after its first poll, even if no second poll follows. Without a first poll,
+/// nothing is claimed.
 #[tokio::test(start_paused = true)]
 async fn execution_starts_with_the_first_poll() {
     for act in [Act::Respond, Act::RespondAfter(MS * 10)] {

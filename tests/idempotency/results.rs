@@ -22,7 +22,7 @@ fn at_most_once() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()
 }
 
-/// Faults 21 and 22: the layer keeps a tombstone.
+/// The layer keeps a tombstone.
 #[tokio::test(start_paused = true)]
 async fn tombstone_prevents_a_second_run() {
     for config in [at_most_once(), IdempotencyConfig::at_least_once()] {
@@ -41,7 +41,6 @@ async fn tombstone_prevents_a_second_run() {
     }
 }
 
-/// Fault 35.
 #[tokio::test(start_paused = true)]
 async fn unreadable_record_prevents_a_second_run() {
     let app = App::new(IdempotencyConfig::at_least_once(), [Act::Garbled]);
@@ -55,7 +54,7 @@ async fn unreadable_record_prevents_a_second_run() {
     assert_eq!(app.handler.runs(), 1);
 }
 
-/// Fault 25: the `executed` value of an inner rejection decides.
+/// The `executed` value of an inner rejection decides.
 #[tokio::test(start_paused = true)]
 async fn inner_rejection_decides_by_its_executed_value() {
     for on_error in [OnError::Tombstone, OnError::Release, OnError::Unknown] {
@@ -90,7 +89,7 @@ async fn takeover_after_an_unknown_outcome_waits_for_the_lease() {
     assert_eq!(text(&app.call(pay()).await), "run 2");
 }
 
-/// Fault 25: the capture decides about errors of the handler.
+/// The capture decides about errors of the handler.
 #[tokio::test(start_paused = true)]
 async fn on_error_decides_about_a_handler_error() {
     for (on_error, then) in [
@@ -181,7 +180,6 @@ fn app_behind_gate(store: &MapStore) -> (App, tokio::sync::watch::Sender<Option<
     (app, opener)
 }
 
-/// Fault 37.
 #[tokio::test(start_paused = true)]
 async fn duplicate_gets_its_result_while_inner_is_not_ready() {
     let store = MapStore::default();
@@ -192,8 +190,7 @@ async fn duplicate_gets_its_result_while_inner_is_not_ready() {
     assert_eq!(app.handler.runs(), 0);
 }
 
-/// Fault 37: the lease is renewed during the wait, and the request runs when the inner service is
-/// ready.
+/// The lease is renewed during the wait, and the request runs when the inner service is ready.
 #[tokio::test(start_paused = true)]
 async fn request_keeps_its_key_while_inner_is_not_ready() {
     let (app, opener) = app_behind_gate(&MapStore::default());
@@ -209,7 +206,6 @@ async fn request_keeps_its_key_while_inner_is_not_ready() {
     assert_eq!(text(&first.await.unwrap()), "run 1");
 }
 
-/// Fault 37.
 #[tokio::test(start_paused = true)]
 async fn readiness_error_frees_the_key() {
     let (app, opener) = app_behind_gate(&MapStore::default());

@@ -15,7 +15,6 @@ fn config() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()
 }
 
-/// Faults 15 and 19.
 #[tokio::test(start_paused = true)]
 async fn nothing_runs_if_the_store_fails_twice() {
     for (fault, time) in [
@@ -37,7 +36,7 @@ async fn nothing_runs_if_the_store_fails_twice() {
     }
 }
 
-/// Fault 15: a claim that may have been granted is released when the request is rejected.
+/// A claim that may have been granted is released when the request is rejected.
 #[tokio::test(start_paused = true)]
 async fn claim_with_lost_replies_is_released_after_rejection() {
     let app = App::new(config(), []);
@@ -51,8 +50,8 @@ async fn claim_with_lost_replies_is_released_after_rejection() {
     assert_eq!(text(&app.call(pay()).await), "run 1");
 }
 
-/// Fault 15, with `StoreDown::Run`: the request runs, its response is marked, and its result is
-/// stored if possible.
+/// With `StoreDown::Run`, the request runs, its response is marked, and its result is stored if
+/// possible.
 #[tokio::test(start_paused = true)]
 async fn store_down_run_bypasses_the_claim_and_marks_the_response() {
     let open = config().store_down(StoreDown::Run);
@@ -77,7 +76,7 @@ async fn store_down_run_bypasses_the_claim_and_marks_the_response() {
     );
 }
 
-/// Fault 15: a bypassed run that fails before it starts releases the key.
+/// A bypassed run that fails before it starts releases the key.
 #[tokio::test(start_paused = true)]
 async fn failed_bypassed_run_releases_a_possible_claim() {
     let open = config().store_down(StoreDown::Run);
@@ -89,7 +88,6 @@ async fn failed_bypassed_run_releases_a_possible_claim() {
     assert!(app.store.entries().is_empty());
 }
 
-/// Fault 16.
 #[tokio::test(start_paused = true)]
 async fn claim_is_repeated_by_the_same_owner() {
     for fault in [
@@ -106,7 +104,7 @@ async fn claim_is_repeated_by_the_same_owner() {
     }
 }
 
-/// Fault 16: the first claim arrives after the request has finished.
+/// The first claim arrives after the request has finished.
 #[tokio::test(start_paused = true)]
 async fn late_claim_does_not_change_a_finished_key() {
     let app = App::new(config(), []);
@@ -117,7 +115,6 @@ async fn late_claim_does_not_change_a_finished_key() {
     assert!(app.call(pay()).await.unwrap().is_replay);
 }
 
-/// Fault 17.
 #[tokio::test(start_paused = true)]
 async fn finish_is_repeated_after_a_lost_reply() {
     for fault in [
@@ -134,7 +131,6 @@ async fn finish_is_repeated_after_a_lost_reply() {
     }
 }
 
-/// Fault 18.
 #[tokio::test(start_paused = true)]
 async fn unstored_result_is_returned_and_retried() {
     let app = App::new(config(), []);
@@ -155,7 +151,7 @@ async fn unstored_result_is_returned_and_retried() {
     assert_eq!(app.handler.runs(), 1);
 }
 
-/// Fault 18: the retries end at the ceiling.
+/// The retries end at the ceiling.
 #[tokio::test(start_paused = true)]
 async fn result_is_retried_until_the_ceiling() {
     let app = App::new(config(), []);
@@ -169,7 +165,6 @@ async fn result_is_retried_until_the_ceiling() {
     assert_eq!(app.layer.handle().snapshot().executing(), 0);
 }
 
-/// Fault 18, with `strict_finish`.
 #[tokio::test(start_paused = true)]
 async fn strict_finish_rejects_and_stores_the_result_later() {
     let app = App::new(config().strict_finish(true), []);
@@ -183,7 +178,7 @@ async fn strict_finish_rejects_and_stores_the_result_later() {
     assert_eq!(app.handler.runs(), 1);
 }
 
-/// Faults 11 and 18: a late result does not replace that of another execution.
+/// A late result does not replace that of another execution.
 #[tokio::test(start_paused = true)]
 async fn result_after_a_takeover_is_not_stored() {
     let again = IdempotencyConfig::at_least_once();
@@ -203,7 +198,7 @@ async fn result_after_a_takeover_is_not_stored() {
     assert_eq!(cut_off.layer.handle().snapshot().executing(), 0);
 }
 
-/// Fault 25: a failed release is retried until the key is free.
+/// A failed release is retried until the key is free.
 #[tokio::test(start_paused = true)]
 async fn release_is_retried_until_it_succeeds() {
     let app = App::new(config(), [Act::Reject(Executed::No)]);
@@ -216,7 +211,7 @@ async fn release_is_retried_until_it_succeeds() {
     assert_eq!(text(&app.call(pay()).await), "run 2");
 }
 
-/// Fault 34: the store has no capacity for a new key.
+/// The store has no capacity for a new key.
 #[tokio::test(start_paused = true)]
 async fn full_store_rejects_new_keys_and_still_replays() {
     let app = App::with(&MapStore::with_capacity(1), config(), []);
@@ -229,7 +224,7 @@ async fn full_store_rejects_new_keys_and_still_replays() {
     assert_eq!(app.handler.runs(), 1);
 }
 
-/// Faults 20 and 34: the store has lost its data and has no capacity for the result.
+/// The store has lost its data and has no capacity for the result.
 #[tokio::test(start_paused = true)]
 async fn result_for_a_full_store_is_retried() {
     let store = MapStore::with_capacity(1);

@@ -160,8 +160,7 @@ fn store_failures_are_counted() {
     });
 }
 
-/// Fault 11: an execution that cannot look up the winning result is counted as superseded only
-/// once.
+/// An execution that cannot look up the winning result is counted as superseded only once.
 #[test]
 fn superseded_execution_is_counted_once() {
     recorded(|metrics| async move {
@@ -245,7 +244,6 @@ fn panic_counts_as_unknown_and_cancelled() {
     });
 }
 
-/// Fault 43.
 #[test]
 fn telemetry_contains_no_key_scope_or_body() {
     const SECRET: &str = "4242-4242";

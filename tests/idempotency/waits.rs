@@ -23,7 +23,6 @@ fn waiting_count(app: &App) -> u32 {
     app.layer.handle().snapshot().waiting()
 }
 
-/// Fault 2.
 #[tokio::test(start_paused = true)]
 async fn waiting_duplicate_gets_a_replay() {
     let app = App::new(waiting(SECOND * 10), [Act::RespondAfter(SECOND * 3)]);
@@ -40,7 +39,6 @@ async fn waiting_duplicate_gets_a_replay() {
     assert_eq!(waiting_count(&app), 0);
 }
 
-/// Fault 3.
 #[tokio::test(start_paused = true)]
 async fn one_waiter_runs_after_the_first_request_fails() {
     for nodes in [1, 5] {
@@ -74,7 +72,7 @@ async fn one_waiter_runs_after_the_first_request_fails() {
     }
 }
 
-/// Fault 4: a waiter that leaves at any moment releases its permit, and does not affect the others.
+/// A waiter that leaves at any moment releases its permit, and does not affect the others.
 #[tokio::test(start_paused = true)]
 async fn waiter_that_leaves_releases_its_permit() {
     for stay in [0, 1, 24, 25, 26, 400, 999] {
@@ -93,7 +91,7 @@ async fn waiter_that_leaves_releases_its_permit() {
     }
 }
 
-/// Fault 4: a waiter that leaves just after it was granted the key releases the key.
+/// A waiter that leaves just after it was granted the key releases the key.
 #[tokio::test(start_paused = true)]
 async fn waiter_that_leaves_with_the_claim_releases_it() {
     let reject = Act::RejectAfter(SECOND, Executed::No);
@@ -111,7 +109,6 @@ async fn waiter_that_leaves_with_the_claim_releases_it() {
     assert_eq!((waiting_count(&app), app.handler.runs()), (0, 1));
 }
 
-/// Fault 4.
 #[tokio::test(start_paused = true)]
 async fn waiter_is_rejected_after_its_maximum_wait() {
     for max in [MS, MS * 30, SECOND * 10] {
@@ -146,7 +143,6 @@ async fn waiter_is_rejected_at_its_deadline() {
     assert_eq!(app.node.operations(Op::Claim), operations);
 }
 
-/// Fault 6.
 #[tokio::test(start_paused = true)]
 async fn reused_key_does_not_wait() {
     let app = App::new(waiting(SECOND * 10), [Act::Hang]);
@@ -185,7 +181,7 @@ async fn waiting_duplicates_are_limited_per_key_and_in_total() {
     assert_eq!(kind(&none.call(a()).await), Kind::TooManyWaiters);
 }
 
-/// Faults 9 and 3: the first execution is lost.
+/// The first execution is lost.
 #[tokio::test(start_paused = true)]
 async fn waiters_for_a_lost_execution_follow_on_lapse() {
     let store = MapStore::default();

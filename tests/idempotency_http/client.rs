@@ -22,7 +22,6 @@ fn request(method: Method) -> Sent {
 
 #[tokio::test(start_paused = true)]
 async fn attempts_with_one_key_run_once() {
-    // Fault 44.
     let keys = Arc::new(Mutex::new(Vec::new()));
     let ran = Arc::new(Mutex::new(0));
     let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();

@@ -27,7 +27,6 @@ use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]
 async fn inner_rejection_frees_the_key_and_a_timeout_does_not() {
-    // Fault 25.
     let runs = RunCounter::default();
     let bulkhead = BulkheadLayer::http("db", BulkheadConfig::default().concurrency(1)).unwrap();
     let limit = TimeoutConfig::default().limit(SECOND);
@@ -102,7 +101,6 @@ impl Service<Request<ReadBody<Body>>> for Gate {
 
 #[tokio::test(start_paused = true)]
 async fn replay_works_while_the_service_is_not_ready() {
-    // Fault 37.
     let (runs, gate) = (RunCounter::default(), Arc::new(AtomicU32::new(READY)));
     let stack = ServiceBuilder::new()
         .layer(RespondLayer::new())
@@ -133,7 +131,6 @@ async fn replay_works_while_the_service_is_not_ready() {
 
 #[tokio::test(start_paused = true)]
 async fn record_of_another_version_prevents_a_second_run() {
-    // Fault 35.
     let (runs, store) = (RunCounter::default(), store());
     let layer = IdempotencyLayer::http("payments", IdempotencyConfig::default(), store.clone());
     let layer = layer.unwrap().single_tenant();
@@ -202,7 +199,6 @@ impl Store for Down {
 
 #[tokio::test(start_paused = true)]
 async fn store_down_rejects_or_marks_the_response() {
-    // Fault 15.
     for (store_down, ran_once) in [(StoreDown::Refuse, 0), (StoreDown::Run, 1)] {
         let runs = RunCounter::default();
         let config = IdempotencyConfig::default().store_down(store_down);

@@ -30,7 +30,6 @@ fn found(rule: &KeyHeader, request: &Request<Body>) -> ClientKey {
 
 #[test]
 fn quoted_and_bare_keys_are_equal_and_case_sensitive() {
-    // Fault 29.
     let rule = KeyHeader::new();
     let bare = found(&rule, &post(&[b"k"]));
     assert_eq!(bare, ClientKey::of(b"k"));
@@ -43,7 +42,6 @@ fn quoted_and_bare_keys_are_equal_and_case_sensitive() {
 
 #[test]
 fn invalid_key_is_malformed_and_not_echoed() {
-    // Faults 29 and 43.
     let long = [b'k'; 256];
     let cases: &[&[&[u8]]] = &[
         &[b""],
@@ -86,7 +84,6 @@ fn request_without_a_key_passes_unless_required() {
 
 #[test]
 fn other_methods_are_forwarded_despite_their_headers() {
-    // Fault 30.
     let rule = KeyHeader::new().required();
     for method in [Method::GET, Method::HEAD, Method::PUT, Method::DELETE] {
         let several: [&[&[u8]]; 3] = [&[], &[b"k"], &[b"\"", b"k"]];
@@ -139,7 +136,7 @@ fn per_route_keys_are_distinct_between_routes() {
         found(&route, &queried),
         "the query is not part of the route"
     );
-    // Moving text between key, method and path gives another key (fault 28).
+    // Moving text between key, method and path gives another key.
     let longer = with(Method::POST, "/charges", &[b"kPOST"]);
     let odd = with(Method::POST, "/POST/charges", &[b"k"]);
     assert_ne!(found(&route, &longer), found(&route, &odd));

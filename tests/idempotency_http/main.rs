@@ -1,5 +1,5 @@
 //! Tests of idempotency keys over HTTP and gRPC: reading requests, recording responses, and the
-//! view of the client. "Fault" numbers refer to the list in `docs/decisions/idempotency-claims.md`.
+//! view of the client.
 
 mod app;
 mod client;

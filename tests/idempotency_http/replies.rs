@@ -40,7 +40,6 @@ fn read(kept: Disposition) -> Reply {
 
 #[tokio::test(start_paused = true)]
 async fn replay_has_the_message_and_its_status() {
-    // Faults 31 and 32.
     let (first, kept) = capture(&rule(), reply("0")).await;
     let second = read(kept);
     assert_eq!(second.headers()["idempotency-replayed"], "true");
@@ -54,7 +53,6 @@ async fn replay_has_the_message_and_its_status() {
 
 #[tokio::test(start_paused = true)]
 async fn error_status_is_found_in_trailers_and_headers() {
-    // Fault 32.
     let again = RecordResponse::new(ResultPolicy::at_least_once());
     for (status, expected) in [
         ("1", Disposition::Unknown),
@@ -91,7 +89,6 @@ async fn error_status_is_found_in_trailers_and_headers() {
 
 #[tokio::test(start_paused = true)]
 async fn reply_without_a_status_is_unknown() {
-    // Fault 32.
     let (_, kept) = capture(&rule(), Response::new(streamed([data(MESSAGE)]))).await;
     assert_eq!(kept, Disposition::Unknown);
     let (_, kept) = capture(
@@ -104,7 +101,6 @@ async fn reply_without_a_status_is_unknown() {
 
 #[tokio::test(start_paused = true)]
 async fn streamed_reply_is_forwarded_with_a_tombstone() {
-    // Fault 22.
     let steps = [
         data(MESSAGE),
         Step::Wait(std::time::Duration::from_secs(5)),
@@ -122,7 +118,6 @@ async fn streamed_reply_is_forwarded_with_a_tombstone() {
 
 #[tokio::test(start_paused = true)]
 async fn handler_disposition_overrides_the_grpc_status() {
-    // Fault 27.
     let mut reply_with_verdict = reply("0");
     reply_with_verdict.extensions_mut().insert(Verdict::Release);
     assert_eq!(

@@ -76,7 +76,6 @@ async fn body_without_a_key_is_not_read() {
 
 #[tokio::test(start_paused = true)]
 async fn fingerprint_does_not_depend_on_body_frames() {
-    // Fault 5.
     let whole = fingerprint_of(request(full("abcd"))).await;
     assert_eq!(
         fingerprint_of(request(streamed([data("ab"), data("cd")]))).await,
@@ -101,7 +100,6 @@ async fn fingerprint_does_not_depend_on_body_frames() {
 
 #[tokio::test(start_paused = true)]
 async fn each_part_of_a_request_changes_the_fingerprint() {
-    // Faults 5 and 6.
     let requests = || {
         let of = |method: &str, target: &str, content_types: &[&str], body: &str| {
             let mut request = Request::builder().method(method).uri(target);
@@ -141,7 +139,6 @@ async fn each_part_of_a_request_changes_the_fingerprint() {
 
 #[tokio::test(start_paused = true)]
 async fn body_over_the_limit_is_rejected_at_each_edge() {
-    // Fault 24.
     for limit in [0, 1, 5] {
         let rule = KeyHeader::new().body_max(limit);
         for (len, fits) in [
@@ -178,7 +175,6 @@ async fn body_over_the_limit_is_rejected_at_each_edge() {
 
 #[tokio::test(start_paused = true)]
 async fn body_over_the_limit_is_not_read_further() {
-    // Fault 24.
     let rule = KeyHeader::new().body_max(3);
     let body = streamed([data("ab"), data("cd"), Step::Panic]);
     assert_eq!(
@@ -192,7 +188,6 @@ async fn body_over_the_limit_is_not_read_further() {
 
 #[tokio::test(start_paused = true)]
 async fn interrupted_body_is_rejected_with_its_cause() {
-    // Fault 24.
     let body = streamed([data("ab"), Step::Fail]);
     let result = read(&KeyHeader::new(), request(body)).await.err().unwrap();
     assert_eq!(result.kind(), Kind::BodyFailed);

@@ -24,7 +24,6 @@ fn of(status: u16, body: Body) -> Response<Body> {
 
 #[tokio::test(start_paused = true)]
 async fn replay_has_status_headers_body_and_trailers() {
-    // Faults 2 and 31.
     let binary: Vec<u8> = (0..=u8::MAX).rev().collect();
     let mut response = of(201, streamed([data(&binary), data("tail"), Step::Trailers]));
     let headers = response.headers_mut();
@@ -75,7 +74,6 @@ async fn record_for_a_handler_equals_that_of_the_layer() {
 
 #[tokio::test(start_paused = true)]
 async fn replay_omits_headers_of_the_first_exchange() {
-    // Fault 31.
     let gone = [
         ("set-cookie", "session=1"),
         ("date", "Sat, 21 Nov 2026 14:00:00 GMT"),
@@ -146,7 +144,6 @@ async fn response_without_a_body_is_stored_without_one() {
 
 #[tokio::test(start_paused = true)]
 async fn record_size_is_limited_exactly() {
-    // Fault 21.
     for steps in [
         vec![data("0123456789")],
         vec![data("01234"), data("56789"), Step::Trailers],
@@ -193,7 +190,6 @@ async fn headers_count_towards_the_record_size() {
 
 #[tokio::test(start_paused = true)]
 async fn response_with_no_store_is_kept() {
-    // Fault 26.
     let mut response = of(200, full("abc"));
     let value = HeaderValue::from_static("no-store");
     response.headers_mut().append("cache-control", value);
@@ -212,7 +208,6 @@ fn label(disposition: &Disposition) -> &'static str {
 
 #[tokio::test(start_paused = true)]
 async fn each_preset_maps_statuses_and_errors() {
-    // Fault 25.
     let presets = [
         (
             ResultPolicy::at_most_once(),
@@ -281,7 +276,6 @@ async fn each_preset_maps_statuses_and_errors() {
 
 #[tokio::test(start_paused = true)]
 async fn handler_disposition_applies_and_is_not_sent() {
-    // Fault 27.
     for (verdict, status, expected) in [
         (Verdict::Keep, 503, "keep"),
         (Verdict::Release, 200, "release"),
@@ -333,7 +327,6 @@ async fn discarded_response_is_not_read() {
 
 #[tokio::test(start_paused = true)]
 async fn invalid_record_is_unreadable() {
-    // Fault 35.
     let (_, kept) = capture(&rule(), of(200, full("abc"))).await;
     let Disposition::Keep(record) = kept else {
         panic!("{kept:?}");

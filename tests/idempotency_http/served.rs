@@ -19,7 +19,6 @@ use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]
 async fn duplicate_gets_the_marked_replay() {
-    // Faults 2, 29 and 31.
     let run_counter = RunCounter::default();
     let app = app(&run_counter, |layer| layer);
     let first = send(&app, with_key("/charges", "k", "12")).await;
@@ -57,7 +56,6 @@ async fn duplicate_gets_the_marked_replay() {
 
 #[tokio::test(start_paused = true)]
 async fn duplicate_in_flight_gets_retry_after() {
-    // Fault 1.
     let run_counter = RunCounter::default();
     let app = app(&run_counter, |layer| layer);
     let first = tokio::spawn({
@@ -79,7 +77,6 @@ async fn duplicate_in_flight_gets_retry_after() {
 
 #[tokio::test(start_paused = true)]
 async fn other_payload_is_rejected_without_waiting() {
-    // Faults 5 and 6.
     for duplicates in [Duplicates::Refuse, Duplicates::Wait { max: 60 * SECOND }] {
         let run_counter = RunCounter::default();
         let config = IdempotencyConfig::default().duplicates(duplicates);
@@ -113,7 +110,6 @@ async fn other_payload_is_rejected_without_waiting() {
 
 #[tokio::test(start_paused = true)]
 async fn missing_or_malformed_key_returns_400() {
-    // Fault 29.
     let run_counter = RunCounter::default();
     let app = app(&run_counter, |layer| {
         layer.prepare(KeyHeader::new().required())
@@ -146,7 +142,6 @@ async fn missing_or_malformed_key_returns_400() {
 
 #[tokio::test(start_paused = true)]
 async fn requests_without_a_key_and_other_methods_pass() {
-    // Fault 30.
     let run_counter = RunCounter::default();
     let counter = run_counter.clone();
     let handler = move || async move { counter.count_run().to_string() };
@@ -169,7 +164,6 @@ async fn requests_without_a_key_and_other_methods_pass() {
 
 #[tokio::test(start_paused = true)]
 async fn tenants_are_separated_and_a_missing_one_is_rejected() {
-    // Fault 28.
     let run_counter = RunCounter::default();
     let tenant = |request: &Request<Body>| request.headers().get("x-tenant").cloned();
     let stack = ServiceBuilder::new()
@@ -202,7 +196,6 @@ async fn tenants_are_separated_and_a_missing_one_is_rejected() {
 
 #[tokio::test(start_paused = true)]
 async fn body_over_the_limit_returns_413_and_claims_nothing() {
-    // Fault 24.
     let run_counter = RunCounter::default();
     let app = app(&run_counter, |layer| {
         layer.prepare(KeyHeader::new().body_max(3))
@@ -230,7 +223,6 @@ async fn body_over_the_limit_returns_413_and_claims_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn endless_body_is_rejected_at_the_deadline() {
-    // Fault 24.
     let run_counter = RunCounter::default();
     let app = app(&run_counter, |layer| layer);
     let mut endless = with_key("/charges", "k", "");
@@ -249,7 +241,6 @@ async fn endless_body_is_rejected_at_the_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn unrecordable_response_is_sent_whole_and_never_rerun() {
-    // Faults 21 and 22.
     let run_counter = RunCounter::default();
     let app = app(&run_counter, |layer| layer);
     let gone = problem(409, Kind::ResultUnavailable, Some(false), None);
@@ -267,7 +258,6 @@ async fn unrecordable_response_is_sent_whole_and_never_rerun() {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_handler_frees_a_key_not_its_status() {
-    // Faults 25 and 27.
     let run_counter = RunCounter::default();
     let app = app(&run_counter, |layer| layer);
     assert_eq!(send(&app, with_key("/busy", "k", "")).await.status, 503);

@@ -19,7 +19,6 @@ fn rule() -> RecordResponse {
 
 #[tokio::test(start_paused = true)]
 async fn body_with_a_large_length_is_forwarded_unread() {
-    // Fault 21.
     let long = vec![7; 1024 * 1024 + 1];
     let (reply, kept) = capture(&rule(), Response::new(full(&long))).await;
     assert_eq!(kept, TOO_LARGE);
@@ -30,7 +29,6 @@ async fn body_with_a_large_length_is_forwarded_unread() {
 
 #[tokio::test(start_paused = true)]
 async fn body_that_grows_too_large_is_forwarded_whole() {
-    // Faults 21 and 22.
     let rule = rule().record_max(40);
     let started = Instant::now();
     let steps = [
@@ -59,7 +57,6 @@ async fn body_that_grows_too_large_is_forwarded_whole() {
 
 #[tokio::test(start_paused = true)]
 async fn endless_body_is_forwarded_after_the_wait() {
-    // Fault 22.
     let started = Instant::now();
     let steps = [
         data("ab"),
@@ -82,7 +79,6 @@ async fn endless_body_is_forwarded_after_the_wait() {
 
 #[tokio::test(start_paused = true)]
 async fn trickling_body_counts_as_a_stream() {
-    // Fault 22.
     let started = Instant::now();
     let steps = (0..20).flat_map(|_| [data("x"), Step::Wait(SECOND / 4)]);
     let (reply, kept) = capture(&rule(), Response::new(streamed(steps))).await;
@@ -92,7 +88,6 @@ async fn trickling_body_counts_as_a_stream() {
 
 #[tokio::test(start_paused = true)]
 async fn hanging_body_does_not_block_the_capture() {
-    // Fault 22.
     let (reply, kept) = capture(&rule(), Response::new(streamed([Step::Hang]))).await;
     assert_eq!(kept, STREAMING);
     drop(reply);
@@ -132,7 +127,6 @@ async fn body_wait_can_be_zero_or_unlimited() {
 
 #[tokio::test(start_paused = true)]
 async fn event_streams_and_upgrades_are_forwarded_at_once() {
-    // Fault 22.
     let events = ["text/event-stream", "Text/Event-Stream ; charset=utf-8"];
     for kind in events {
         let response = Response::builder().header("content-type", kind);
@@ -162,7 +156,6 @@ async fn event_streams_and_upgrades_are_forwarded_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn body_error_is_forwarded_in_place_and_outcome_is_unknown() {
-    // Fault 23.
     for steps in [vec![Step::Fail], vec![data("ab"), data("cd"), Step::Fail]] {
         let (reply, kept) = capture(&rule(), Response::new(streamed(steps.clone()))).await;
         assert_eq!(kept, Disposition::Unknown);

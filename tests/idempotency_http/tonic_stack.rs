@@ -113,7 +113,6 @@ pub(crate) fn client(
 
 #[tokio::test(start_paused = true)]
 async fn duplicate_call_gets_the_reply_and_its_status() {
-    // Fault 32.
     let runs = Arc::default();
     let channel = serve(&runs);
     let message = || Bytes::from("12");
@@ -146,7 +145,6 @@ async fn duplicate_call_gets_the_reply_and_its_status() {
 
 #[tokio::test(start_paused = true)]
 async fn grpc_code_decides_between_replay_release_and_unknown() {
-    // Faults 25, 27 and 32.
     let runs: Arc<AtomicU32> = Arc::default();
     let channel = serve(&runs);
     let call = async |path, key| {
@@ -191,7 +189,6 @@ async fn grpc_code_decides_between_replay_release_and_unknown() {
 
 #[tokio::test(start_paused = true)]
 async fn in_flight_is_aborted_and_bad_key_is_invalid_argument() {
-    // Faults 1 and 29.
     let runs = Arc::default();
     let channel = serve(&runs);
     let mut first = client(&channel, "k");
@@ -213,7 +210,6 @@ async fn in_flight_is_aborted_and_bad_key_is_invalid_argument() {
 
 #[tokio::test(start_paused = true)]
 async fn reply_stream_is_forwarded_and_leaves_a_tombstone() {
-    // Fault 22.
     let runs = Arc::default();
     let channel = serve(&runs);
     let mut client = client(&channel, "k");

@@ -242,7 +242,6 @@ async fn record_does_not_keep_the_buffer_it_was_sliced_from() {
 
 #[tokio::test(start_paused = true)]
 async fn debug_output_contains_no_stored_data() {
-    // Fault 43.
     let store = memory(10, 1 << 20);
     let first = claim(1, 1);
     let kept = Stored::Record(Bytes::from_static(b"4242-4242"));
