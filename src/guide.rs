@@ -916,6 +916,7 @@ pub mod status {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[breaker.md#evidence-of-an-outage]: crate::guide::breaker#evidence-of-an-outage",
     doc = "[coordination.md#a-test-that-takes-the-majority-down]: crate::guide::coordination#a-test-that-takes-the-majority-down",
     doc = "[grpc.md#a-test]: crate::guide::grpc#a-test",
     cfg_attr(
@@ -978,6 +979,7 @@ pub mod tracing {}
     doc = "",
     doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
+    doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[grpc.md#single-layers]: crate::guide::grpc#single-layers",
     doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
