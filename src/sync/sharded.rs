@@ -207,6 +207,8 @@ mod threads {
     use std::sync::OnceLock;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use crate::thread_local;
+
     static NEXT: AtomicUsize = AtomicUsize::new(0);
 
     const NONE: usize = usize::MAX;
@@ -217,7 +219,7 @@ mod threads {
 
     #[inline]
     pub(super) fn thread_index() -> usize {
-        match INDEX.try_with(Cell::get).unwrap_or(NONE) {
+        match thread_local::with(&INDEX, Cell::get) {
             NONE => assign_index(),
             index => index,
         }

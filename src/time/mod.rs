@@ -8,6 +8,8 @@ use std::cell::Cell;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use crate::thread_local;
+
 pub(crate) use age::Age;
 pub(crate) use timer::{Timer, sleep_until};
 pub(crate) use tokio::time::Instant;
@@ -24,7 +26,7 @@ thread_local! {
 #[inline]
 pub(crate) fn now() -> Instant {
     let now = Instant::now();
-    let next = NEXT_REFRESH_AT.try_with(Cell::get).ok().flatten();
+    let next = thread_local::with(&NEXT_REFRESH_AT, Cell::get);
     if next.is_none_or(|next| next <= now) {
         update_recent(now);
     }
@@ -44,7 +46,7 @@ fn update_recent(now: Instant) {
 /// For telemetry, which must not read the clock for each call.
 #[inline]
 pub(crate) fn recent_millis() -> f64 {
-    RECENT_MILLIS.try_with(Cell::get).unwrap_or_default()
+    thread_local::with(&RECENT_MILLIS, Cell::get)
 }
 
 /// Returns the milliseconds since this function was first called. It reads the real clock, which a

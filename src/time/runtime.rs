@@ -4,6 +4,8 @@ use std::cell::Cell;
 
 use tokio::runtime::Handle;
 
+use crate::thread_local;
+
 thread_local! {
     /// True once a runtime was found on this thread. Cached, because `Handle::try_current` changes
     /// a reference count that all threads share.
@@ -16,7 +18,7 @@ thread_local! {
 /// If there is none.
 #[inline]
 pub(crate) fn assert_present_for(layer: &'static str) {
-    if HAS_RUNTIME.try_with(Cell::get) != Ok(true) {
+    if !thread_local::with(&HAS_RUNTIME, Cell::get) {
         drop(current(layer));
         HAS_RUNTIME.set(true);
     }

@@ -28,6 +28,7 @@ const LEVELS: &[(&str, Level)] = &[
     ("settings", Level::Core),
     ("sync", Level::Core),
     ("telemetry", Level::Core),
+    ("thread_local", Level::Core),
     ("time", Level::Core),
     ("transport", Level::Core),
     ("value", Level::Core),
