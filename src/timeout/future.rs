@@ -31,7 +31,9 @@ pub struct ResponseFuture<F> {
 #[derive(Debug)]
 enum State<F> {
     Called(#[pin] RunningCall<F>),
+    /// Rejected without a call of the inner service. The first poll takes the rejection.
     Rejected(Option<Rejection>),
+    Done,
 }
 
 /// A call that has reached the inner service. Field order matters: `inner` is dropped first, so the
@@ -127,13 +129,16 @@ where
                 if let Poll::Ready(result) = call.inner.poll(cx) {
                     call.call_guard.record_result(&result);
                     // Drops the inner future before the caller gets the result.
-                    state.set(State::Rejected(None));
+                    state.set(State::Done);
                     return Poll::Ready(result);
                 }
-                ready!(poll_expiry(call.timer, call.phase, call.call_guard, cx))
+                let expiry = poll_expiry(call.timer, call.phase, call.call_guard, cx);
+                Some(ready!(expiry))
             }
-            StateProjection::Rejected(rejection) => rejection.take().expect("polled after ready"),
+            StateProjection::Rejected(rejection) => rejection.take(),
+            StateProjection::Done => None,
         };
+        let rejection = rejection.expect("polled after ready");
         Poll::Ready(Err(state.end_with(rejection).into()))
     }
 }
@@ -147,7 +152,7 @@ impl<F> State<F> {
         let _expired = rejection
             .limit_and_elapsed()
             .map(|(_, it)| enter_timed_out(it));
-        self.set(Self::Rejected(None));
+        self.set(Self::Done);
         rejection
     }
 }
