@@ -463,11 +463,6 @@ impl Circuit {
         self.policy.lock().is_evictable(idle, now)
     }
 
-    pub(super) fn prefetch(&self) {
-        self.reports.calls.prefetch();
-        self.shards.prefetch();
-    }
-
     pub(super) fn replace_rng(&self, rng: Rng) {
         *self.rng.lock() = rng;
     }

@@ -281,8 +281,4 @@ impl LayerControl for BreakerHandle {
             .value("failed_probations", probes);
         Some(layer_stats.with_has_calls(calls > 0))
     }
-
-    fn prefetch(&self) {
-        self.shared.prefetch().prefetch();
-    }
 }

@@ -75,10 +75,6 @@ impl Shards {
         }
     }
 
-    pub(super) fn prefetch(&self) {
-        std::hint::black_box((self.origin, self.by_thread.mine()));
-    }
-
     pub(super) fn phase(&self) -> Phase {
         self.by_thread.mine().lock().phase
     }

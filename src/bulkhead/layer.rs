@@ -362,11 +362,6 @@ impl LayerControl for BulkheadHandle {
         .value("waiting", state.waiting);
         Some(layer_stats.with_has_calls(state.in_flight > 0))
     }
-
-    fn prefetch(&self) {
-        self.shared.prefetch().calls.prefetch();
-        std::hint::black_box(self.in_flight());
-    }
 }
 
 /// The state of a bulkhead at one moment, returned by [`BulkheadHandle::snapshot`].

@@ -72,9 +72,6 @@ pub(crate) trait LayerControl {
     /// a chaos experiment. `other` has the same settings.
     fn join(&self, _other: &Self) {}
 
-    /// Loads the state of a healthy call into the processor's cache. Only an optimisation.
-    fn prefetch(&self) {}
-
     /// Returns the settings, if the stacks of many keys can share one copy of them. Only an
     /// optimisation.
     fn shareable_settings(&self) -> Option<&Settings<Self::Config>> {
@@ -98,8 +95,6 @@ pub(crate) trait SettingsOnly {
     fn apply(&self, config: Self::Config) {
         self.settings().set(config);
     }
-
-    fn prefetch(&self) {}
 }
 
 impl<T: SettingsOnly> LayerControl for T {
@@ -133,10 +128,6 @@ impl<T: SettingsOnly> LayerControl for T {
 
     fn stats(&self, _: Instant) -> Option<LayerStats> {
         None
-    }
-
-    fn prefetch(&self) {
-        SettingsOnly::prefetch(self);
     }
 
     fn shareable_settings(&self) -> Option<&Settings<T::Config>> {

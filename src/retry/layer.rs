@@ -370,10 +370,6 @@ impl LayerControl for RetryHandle {
         Some(stats.value("retries", retries).value("stops", stops))
     }
 
-    fn prefetch(&self) {
-        self.shared.counters.calls().prefetch();
-    }
-
     fn shareable_settings(&self) -> Option<&Settings<RetryConfig>> {
         Some(&self.shared.settings)
     }

@@ -173,12 +173,6 @@ macro_rules! parts {
                 }
             }
 
-            pub(super) fn prefetch(&self) {
-                match self {
-                    $(Self::$kind(handle) => handle.prefetch(),)*
-                }
-            }
-
             /// Shares one copy of the settings that each call reads with `other`, if their settings
             /// are equal.
             pub(super) fn share_settings(&self, other: &Self) {

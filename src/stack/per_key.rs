@@ -21,7 +21,7 @@ use crate::value::Name;
 use super::changes::Changes;
 use super::handle::PerKeyStacks;
 use super::inner_services::{InnerId, Services};
-use super::{Part, Registry, StackHandle, StackLayer};
+use super::{Registry, StackHandle, StackLayer};
 
 /// Finds the key of a request: the host, the tenant or the route.
 ///
@@ -229,9 +229,6 @@ impl<L> KeyStack<L> {
         S: Clone,
         L: Layer<S, Service: Clone + Send + 'static>,
     {
-        // Prefetch the state of all layers, so that their CPU cache misses overlap. The gain is in
-        // `docs/decisions/telemetry.md`.
-        self.layer.handle().parts().iter().for_each(Part::prefetch);
         let mut services = self.services.lock();
         let known = services.get(inner.id.number());
         if let Some(service) = known.and_then(|service| service.downcast_ref::<L::Service>()) {

@@ -30,16 +30,6 @@ impl<T> ServiceArc<T> {
         }
     }
 
-    /// Loads the memory that [`hold`](Self::hold) uses into the processor's cache, and returns the
-    /// value.
-    #[inline]
-    pub(crate) fn prefetch(&self) -> &T {
-        match self {
-            Self::Sharded(value) => value.prefetch(),
-            Self::Plain(value) => value,
-        }
-    }
-
     #[inline]
     pub(crate) fn hold(&self) -> ServiceRef<T> {
         match self {

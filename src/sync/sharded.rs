@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::fmt;
-use std::hint::black_box;
 use std::ops::Deref;
 use std::sync::{Arc, Weak};
 
@@ -124,14 +123,6 @@ impl<T> ShardedArc<T> {
 
     pub(crate) fn downgrade(&self) -> WeakShardedArc<T> {
         WeakShardedArc(Arc::downgrade(&self.0))
-    }
-
-    /// Loads the memory that [`hold`](Self::hold) uses into the processor's cache, and returns the
-    /// value.
-    pub(crate) fn prefetch(&self) -> &T {
-        let shard = current_thread_shard(&self.0.shards);
-        black_box((Arc::strong_count(&shard.0), &**shard));
-        self
     }
 
     /// Returns an owned reference that uses the count of the current thread.

@@ -116,8 +116,4 @@ impl SettingsOnly for BodyTimeoutHandle {
     fn settings(&self) -> &Settings<BodyTimeoutConfig> {
         &self.shared.settings
     }
-
-    fn prefetch(&self) {
-        std::hint::black_box(Arc::strong_count(&self.shared));
-    }
 }
