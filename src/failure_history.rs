@@ -26,6 +26,16 @@ const RECENT_SUCCESSES: f64 = 16.0;
 /// million streaks a day.
 const FALSE_POSITIVE_RATE: f64 = 1e-6;
 
+/// At most this many failures of one streak count toward the usual failure rate. A longer streak
+/// was probably an outage, which says little about the service when it is up. It is the usual
+/// streak of a service that fails 95 % of its calls.
+const LEARNED_STREAK_MAX: u32 = 20;
+
+/// A history is judged as if it had at least this many successes. Otherwise one failure among the
+/// first calls would make any streak look like chance. `docs/decisions/breaker.md` has the effect
+/// of both bounds.
+const ASSUMED_SUCCESSES_MIN: f64 = 8.0;
+
 /// A streak of this length is always an outage. A service with a success rate of 3 % almost never
 /// has one.
 const STREAK_MAX: f64 = 500.0;
@@ -79,7 +89,8 @@ impl FailureHistory {
     pub(crate) fn record_successes(&mut self, count: u32, took: Duration) {
         let kept = (1.0 - 1.0 / RECENT_SUCCESSES).powf(count.into());
         let added = RECENT_SUCCESSES * (1.0 - kept);
-        self.failures = (self.failures + f64::from(std::mem::take(&mut self.streak))) * kept;
+        let streak = std::mem::take(&mut self.streak).min(LEARNED_STREAK_MAX);
+        self.failures = (self.failures + f64::from(streak)) * kept;
         self.successes = self.successes * kept + added;
         self.took = self.took * kept + added * took.as_secs_f64();
     }
@@ -107,8 +118,8 @@ impl FailureHistory {
     /// r))^s`. Unlike `rate^r`, this allows for the uncertainty of a failure rate that is based on
     /// few calls.
     pub(crate) fn is_down(&self) -> bool {
-        let by_chance =
-            self.failures * (FALSE_POSITIVE_RATE.powf(-1.0 / self.successes.max(1.0)) - 1.0);
+        let successes = self.successes.max(ASSUMED_SUCCESSES_MIN);
+        let by_chance = self.failures * (FALSE_POSITIVE_RATE.powf(-1.0 / successes) - 1.0);
         f64::from(self.streak) >= by_chance.clamp(1.0, STREAK_MAX)
     }
 }
@@ -153,7 +164,7 @@ mod tests {
 
     #[test]
     fn outage_needs_twenty_times_the_usual_streak() {
-        for (usual, needed) in [(0, 1), (1, 21), (19, 391), (99, 500)] {
+        for (usual, needed) in [(0, 1), (1, 21), (19, 391), (20, 412), (99, 412)] {
             let mut history = FailureHistory::default();
             for _ in 0..200 {
                 (0..usual).for_each(|_| history.record_failure());

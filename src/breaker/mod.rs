@@ -158,9 +158,10 @@
 //! which is all failures since the last success, must meet four conditions.
 //!
 //! 1. **It is too long to be chance.** The streak must be about twenty times as long as the usual
-//!    number of failures between two successes. It must be longer while the breaker has seen few
-//!    successes. A streak of 500 is always enough. If the service has never failed before, any
-//!    streak is enough.
+//!    number of failures between two successes. That average covers about the last 16 successes,
+//!    and takes at most 20 failures from each earlier streak. The streak must be longer while the
+//!    breaker has seen few successes. A streak of 500 is always enough. If the service has never
+//!    failed before, any streak is enough.
 //! 2. **Few calls in flight may still succeed.** A call that has already run longer than the
 //!    failures took may be a slow success. The streak needs 50 failures for each such call. This
 //!    condition no longer applies once the streak has lasted one `probe_lease`, or if its latest
@@ -214,6 +215,9 @@
 //!   for the end of that probe. A ramp counts from the expiry, not from the call.
 //! - A closed circuit sets its count of consecutive failures to zero, and empties a count-based
 //!   window. A time-based window keeps its calls for its usual length.
+//!
+//! The usual number of failures between two successes does not expire. Only successes lower it, and
+//! [`reset`](BreakerHandle::reset) clears it.
 //!
 //! So if failures expire, calls that are more than 55 s apart never open the circuit, unless
 //! `open_base` or `open_max` is about as long as the gap between them. A circuit that is forced

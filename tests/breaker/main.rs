@@ -11,6 +11,7 @@ mod not_ready;
 mod opening;
 mod outage_detection;
 mod readiness;
+mod second_outage;
 mod settle;
 #[path = "../support/mod.rs"]
 pub mod support;

@@ -305,25 +305,3 @@ async fn pushback_time_is_capped_unless_open_max_is_set() {
         assert_eq!(layer.handle().snapshot().time_left(), Some(open * SECOND));
     }
 }
-
-#[tokio::test(start_paused = true)]
-async fn one_early_failure_delays_opening_by_500_failures() {
-    let service = tower::service_fn(async |fails: bool| {
-        if fails {
-            return Err(BoxError::from("down"));
-        }
-        Ok(())
-    });
-    for (first_call_fails, expected) in [(false, 18), (true, 500)] {
-        let layer = BreakerLayer::new("api", BreakerConfig::default()).unwrap();
-        let call = |fails| layer.layer(service).oneshot(fails);
-        drop(call(first_call_fails).await);
-        call(false).await.unwrap();
-        let mut failures = 0;
-        while layer.handle().state() == State::Closed && failures < 1000 {
-            call(true).await.unwrap_err();
-            failures += 1;
-        }
-        assert_eq!(failures, expected);
-    }
-}

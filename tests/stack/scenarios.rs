@@ -2,6 +2,8 @@
 
 use std::convert::Infallible;
 use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -14,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt as _, service_fn};
 
-use crate::support::{MS, SECOND};
+use crate::support::{MS, SECOND, rounds, short_or};
 
 /// Longer than every timeout of these tests.
 const HANG: Duration = Duration::from_secs(3600);
@@ -172,7 +174,11 @@ fn fault(seconds: Range<u64>, reply: Reply) -> impl Fn(Duration) -> Reply + Clon
 
 /// Returns a service that fails this share of its attempts, by chance.
 fn failing(percent: u32) -> impl Fn(Duration) -> Reply + Clone {
-    let rng = Rng::seeded(3);
+    failing_with(3, percent)
+}
+
+fn failing_with(seed: u64, percent: u32) -> impl Fn(Duration) -> Reply + Clone {
+    let rng = Rng::seeded(seed);
     move |_| {
         let fails = rng.duration(Duration::ZERO..=100 * MS) < percent * MS;
         quick(if fails { 500 } else { 200 })
@@ -204,6 +210,37 @@ async fn outage_opens_in_10_s_and_recovery_closes_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn circuit_opens_again_after_a_short_recovery() {
+    let posts = Scenario {
+        method: "POST",
+        gap: 200 * MS,
+        ..Scenario::default()
+    };
+    let service = |at: Duration| quick(if at.as_secs() == 30 { 200 } else { 500 });
+    let calls = posts.run(service).await;
+    let (first, second) = calls.split_at(155);
+    assert!(open_time(first).start < 5.0);
+    assert_eq!(first[154].seen, OK, "the circuit has closed");
+    let open = open_time(second);
+    assert!((43.0..47.0).contains(&open.start), "{open:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_of_the_first_call_does_not_delay_the_opening() {
+    let calls = Scenario {
+        gap: 200 * MS,
+        ..Scenario::default()
+    };
+    let attempts = Arc::new(AtomicU32::new(0));
+    let service = move |_| match attempts.fetch_add(1, Ordering::Relaxed) {
+        1 => quick(200),
+        _ => quick(500),
+    };
+    let open = open_time(&calls.run(service).await);
+    assert!(open.start < 4.0, "{open:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn outage_of_5_s_opens_no_circuit() {
     let calls = Scenario::default().run(fault(20..25, quick(500))).await;
     assert_eq!(count(&calls, OPEN), 0);
@@ -224,10 +261,24 @@ async fn service_that_is_down_at_the_start_needs_20_failures() {
 
 #[tokio::test(start_paused = true)]
 async fn partial_failure_opens_only_with_a_lower_ratio() {
-    for percent in [50, 80] {
-        let calls = Scenario::default().run(failing(percent)).await;
-        assert_eq!(count(&calls, OPEN), 0, "{percent} %");
+    let runs = short_or(5, rounds(1000));
+    let mut rejected = Vec::new();
+    for seed in 0..runs {
+        let half = Scenario::default().run(failing_with(seed, 50)).await;
+        assert_eq!(count(&half, OPEN), 0, "seed {seed}");
+        let most = Scenario::default().run(failing_with(seed, 80)).await;
+        rejected.push(count(&most, OPEN));
     }
+    let with_rejection = rejected.iter().filter(|calls| **calls > 0).count();
+    let total: usize = rejected.iter().sum();
+    let most = rejected.iter().max().unwrap();
+    println!("{with_rejection} of {runs} runs rejected {total} calls, one of them {most}");
+    // A run has 1,500 calls.
+    assert!(
+        total <= 3 * rejected.len().max(100),
+        "over 0.2 %: {rejected:?}"
+    );
+
     let strict = Scenario {
         breaker: BreakerConfig::default().failure_ratio(Ratio::percent(50).unwrap()),
         ..Scenario::default()
