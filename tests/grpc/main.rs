@@ -12,6 +12,7 @@ mod statuses;
 mod streams;
 #[path = "../support/mod.rs"]
 pub mod support;
+mod time_left;
 #[path = "../tonic_fixtures/mod.rs"]
 mod tonic_fixtures;
 mod tonic_stack;

@@ -11,7 +11,7 @@ use tower::{BoxError, Layer, Service};
 
 use crate::context::Deadline;
 
-use super::transport::{grpc_timeout, timeout_of, without_length};
+use super::transport::{prepare_attempt, timeout_of};
 
 /// Does the work of [`ChannelLayer`](super::ChannelLayer), and keeps `BoxError` as the error type.
 ///
@@ -47,9 +47,9 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let deadline = grpc_timeout(request.headers());
+        let (request, deadline) = prepare_attempt(request);
         BoxedErrorsFuture {
-            inner: self.inner.call(request.map(without_length)),
+            inner: self.inner.call(request),
             deadline,
         }
     }
