@@ -3,6 +3,7 @@
 mod bulkhead;
 #[path = "../support/connection.rs"]
 mod connection;
+mod empty_stream;
 mod fixtures;
 mod rejections;
 mod retry;
