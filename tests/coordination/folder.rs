@@ -109,6 +109,26 @@ async fn damaged_token_file_is_reported_as_the_cause() {
     assert!(lease.acquire(None).await.is_ok(), "the lock was released");
 }
 
+#[tokio::test]
+async fn damaged_token_file_fails_at_once() {
+    let folder = Folder::new();
+    folder.lease().acquire(None).await.unwrap();
+    let path = folder.0.join("invoices/tokens");
+    let intact = fs::read(&path).unwrap();
+    FileTokenStore::create(folder.0.join("other"), "other").unwrap();
+    let of_another_lease = fs::read(folder.0.join("other")).unwrap();
+    let zeros = vec![0; intact.len()];
+    for bytes in [&[], &intact[..100], &zeros, &of_another_lease, b"text"] {
+        fs::write(&path, bytes).unwrap();
+        let error = LeaderElection::in_folder("invoices", &folder.0).unwrap_err();
+        let text = error.to_string();
+        assert!(text.contains(path.to_str().unwrap()), "{text}");
+        assert_eq!(fs::read(&path).unwrap(), bytes, "the file is unchanged");
+    }
+    fs::write(&path, intact).unwrap();
+    assert_eq!(folder.lease().acquire(None).await.unwrap().token, token(2));
+}
+
 #[test]
 fn invalid_name_or_folder_is_rejected() {
     let folder = Folder::new();

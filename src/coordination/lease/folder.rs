@@ -91,7 +91,7 @@ impl FolderLease {
     /// # Errors
     /// Returns an error if `name` is not a valid file name, or if the process cannot write the
     /// folder or its files, as after a run as another user. The folder must also be on a
-    /// [supported file system](#where-it-holds).
+    /// [supported file system](#where-it-holds), and its token file must be intact.
     pub fn new(name: impl Into<Name>, folder: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let name = file_name(name.into())?;
         let folder = folder.as_ref();
@@ -115,6 +115,11 @@ impl FolderLease {
             Ok(Some(system)) => return Err(unusable(&system)),
             Err(error) => return Err(unusable(&error)),
         }
+        let tokens = path.join(TOKEN_FILE);
+        FileTokenStore::check_contents(&tokens, &name).map_err(|error| {
+            let found = format_args!("{} ({error})", tokens.display());
+            ConfigError::new("folder", found, "a folder whose token file is intact")
+        })?;
         // Long enough for a busy executor. Other processes do not wait for this time, because the
         // lock ends with the process.
         let config = TimingConfig::default().ttl(Duration::from_secs(10));

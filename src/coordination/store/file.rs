@@ -81,16 +81,20 @@ impl FileTokenStore {
     pub fn open(path: impl AsRef<Path>, name: &str) -> Result<Self, StoreError> {
         let path = access::resolve_links(path.as_ref())?;
         let lock = lock_file(&path)?;
-        let file = File::open(&path).map_err(|error| match error.kind() {
-            ErrorKind::NotFound => StoreError::Missing,
-            _ => error.into(),
-        })?;
-        let mut bytes = Vec::new();
-        let max_length = u64::try_from(journal::LENGTH).unwrap_or(u64::MAX);
-        file.take(max_length.saturating_add(1))
-            .read_to_end(&mut bytes)?;
-        let Journal { last, .. } = journal::read(name, &bytes)?;
+        let Journal { last, .. } = read_journal(&path, name)?;
         Self::with_new_file(path, name, lock, last)
+    }
+
+    /// Returns an error if a file at `path` is damaged, or belongs to another store. It takes no
+    /// lock: a record that another process is writing reads like one that a crash has cut off.
+    pub(in crate::coordination) fn check_contents(
+        path: &Path,
+        name: &str,
+    ) -> Result<(), StoreError> {
+        match read_journal(path, name) {
+            Ok(_) | Err(StoreError::Missing) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the error that a store at `path` would get for a missing permission. It takes no
@@ -224,6 +228,19 @@ fn replace(
     fs::rename(&new, path)?;
     parent_folder(path)?.sync_all()?;
     Ok((file, if last.is_some() { 2 } else { 1 }))
+}
+
+fn read_journal(path: &Path, name: &str) -> Result<Journal, StoreError> {
+    let file = File::open(path).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => StoreError::Missing,
+        _ => error.into(),
+    })?;
+    // With this capacity the file is read at once, not in pieces between which a writer could run.
+    let mut bytes = Vec::with_capacity(journal::LENGTH);
+    let max_length = u64::try_from(journal::LENGTH).unwrap_or(u64::MAX);
+    file.take(max_length.saturating_add(1))
+        .read_to_end(&mut bytes)?;
+    journal::read(name, &bytes)
 }
 
 fn parent_folder(path: &Path) -> io::Result<File> {
