@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use mainstay::coordination::{
     AcquireError, FileTokenStore, FolderLease, LeaderElection, LeaseStore, RenewError, Resigned,
-    Safety, StoreError, TokenStore as _,
+    Safety, StoreError, TokenRecord, TokenStore as _,
 };
 use tokio::time::Instant;
 
 use crate::fixtures::token;
+use crate::support::passes_in_own_process;
 
 /// A temporary folder that is removed when it is dropped.
 pub(crate) struct Folder(pub(crate) PathBuf);
@@ -127,6 +128,30 @@ async fn damaged_token_file_fails_at_once() {
     }
     fs::write(&path, intact).unwrap();
     assert_eq!(folder.lease().acquire(None).await.unwrap().token, token(2));
+}
+
+#[tokio::test]
+async fn relative_folder_ignores_a_later_change_of_directory() {
+    if passes_in_own_process("folder::relative_folder_ignores_a_later_change_of_directory") {
+        return;
+    }
+    let (start, elsewhere) = (Folder::new(), Folder::new());
+    std::env::set_current_dir(&start.0).unwrap();
+    let relative = || FolderLease::new("invoices", "locks").unwrap();
+    let (mut first, mut second) = (relative(), relative());
+    first.acquire(None).await.unwrap();
+    let store = FileTokenStore::create("votes", "votes").unwrap();
+
+    std::env::set_current_dir(&elsewhere.0).unwrap();
+    let taken = second.acquire(None).await;
+    assert!(matches!(taken, Err(AcquireError::Taken { .. })));
+    first.renew().await.unwrap();
+    // The store replaces its file when the file is full.
+    for number in 1..=70 {
+        let token = token(number);
+        store.record(TokenRecord { token, owner: None }).unwrap();
+    }
+    assert_eq!(fs::read_dir(&elsewhere.0).unwrap().count(), 0);
 }
 
 #[test]

@@ -86,7 +86,7 @@ enum LockError {
 
 impl FolderLease {
     /// Creates the lease `name` in `folder`. Creates the folder, and a folder `name` in it, if they
-    /// do not exist.
+    /// do not exist. A relative `folder` is resolved now, from the working directory.
     ///
     /// # Errors
     /// Returns an error if `name` is not a valid file name, or if the process cannot write the
@@ -94,16 +94,17 @@ impl FolderLease {
     /// [supported file system](#where-it-holds), and its token file must be intact.
     pub fn new(name: impl Into<Name>, folder: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let name = file_name(name.into())?;
-        let folder = folder.as_ref();
-        let path = folder.join(&*name);
+        let given = folder.as_ref().join(&*name);
         let unusable = |error: &dyn std::fmt::Display| {
             let allowed = "a folder on a local disk that the process can write to";
             ConfigError::new(
                 "folder",
-                format_args!("{} ({error})", path.display()),
+                format_args!("{} ({error})", given.display()),
                 allowed,
             )
         };
+        // The process may change its working directory later, and would then lock another folder.
+        let path = std::path::absolute(&given).map_err(|error| unusable(&error))?;
         let open = || {
             fs::create_dir_all(&path)?;
             FileTokenStore::check_permissions(&path.join(TOKEN_FILE))?;
