@@ -103,6 +103,11 @@ impl FolderLease {
                 allowed,
             )
         };
+        if !cfg!(unix) {
+            let problem = "file locks are not supported on this system";
+            let found = format_args!("{} ({problem})", given.display());
+            return Err(ConfigError::new("folder", found, "a folder on Unix"));
+        }
         // The process may change its working directory later, and would then lock another folder.
         let path = std::path::absolute(&given).map_err(|error| unusable(&error))?;
         let open = || {
@@ -111,8 +116,7 @@ impl FolderLease {
             mount::network_file_system(&File::open(&path)?)
         };
         match open() {
-            Ok(None) if cfg!(unix) => {}
-            Ok(None) => return Err(unusable(&"file locks are not supported on this system")),
+            Ok(None) => {}
             Ok(Some(system)) => return Err(unusable(&system)),
             Err(error) => return Err(unusable(&error)),
         }
