@@ -52,8 +52,12 @@ pub(crate) fn clones_share_a_stream<Req>() -> bool {
     name.starts_with("http::request::Request<octocrab::") || name.ends_with("::OctoBody>")
 }
 
+/// Returns true for the response of `http`, which tonic uses too, and for that of reqwest.
+#[inline]
 pub(crate) fn is_http_response<Res>() -> bool {
-    type_name::<Res>().starts_with("http::response::Response<")
+    let name = type_name::<Res>();
+    name.starts_with("http::response::Response<")
+        || name == "reqwest::async_impl::response::Response"
 }
 
 pub(crate) fn is_identity<L>() -> bool {

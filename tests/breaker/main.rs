@@ -5,6 +5,7 @@ mod deadlines;
 mod half_open;
 mod handle;
 mod hangs;
+mod http_warning;
 mod log;
 mod low_traffic;
 mod not_ready;
