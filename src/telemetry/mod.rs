@@ -35,7 +35,7 @@
 //! keep their value, and counters start again at 0. This needs a layer that reads the clock, as
 //! every stack has. With only a bulkhead or a trace layer, set no `idle_timeout`.
 //!
-//! With the `tracing` feature the layers log with the target `mainstay`:
+//! With the default feature `tracing`, the layers log with the target `mainstay`:
 //!
 //! - at level warn the outage of a store, once for each cause and with the whole chain of errors;
 //! - at level info each change of state, such as a circuit that opens, with the fields `layer`,
