@@ -10,6 +10,7 @@
     doc = "[SECURITY.md]: crate::guide::security",
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[any-service.md#a-message-consumer]: crate::guide::any_service#a-message-consumer",
+    doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[balancing.md]: crate::guide::balancing",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
@@ -120,6 +121,7 @@
     doc = "[replication/register.md#in-a-partition]: crate::guide::elsewhere#crates-replication-docs-register-md",
     doc = "[retry-storm.md]: crate::guide::retry_storm",
     doc = "[retry.md]: crate::guide::retry",
+    doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
     cfg_attr(
         docsrs,
         doc = "[saga/README.md]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html"
@@ -148,6 +150,7 @@
     doc = "",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
+    doc = "[clients.md]: crate::guide::clients",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[errors.md]: crate::guide::errors",
     doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
@@ -237,6 +240,7 @@ pub mod benchmarks {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
@@ -320,6 +324,7 @@ pub mod caching {}
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
     doc = "[batching.md]: crate::guide::batching",
+    doc = "[decisions/coordination.md]: crate::guide::elsewhere#docs-decisions-coordination-md",
     cfg_attr(
         docsrs,
         doc = "[etcd/settings.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/struct.SettingsWatch.html"
@@ -335,6 +340,7 @@ pub mod caching {}
     ),
     doc = "[kubernetes/README.md]: crate::guide::elsewhere#stores-kubernetes-readme-md",
     doc = "[migrating.md]: crate::guide::migrating",
+    doc = "[operations.md#logs]: crate::guide::operations#logs",
     cfg_attr(
         docsrs,
         doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
@@ -709,6 +715,7 @@ pub mod limits {}
     doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
+    doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
     doc = "[servers.md#overload]: crate::guide::servers#overload",
@@ -792,6 +799,7 @@ pub mod releasing {}
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
@@ -978,6 +986,7 @@ pub mod tracing {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
+    doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
     doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
@@ -985,6 +994,7 @@ pub mod tracing {}
     doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
     doc = "[migrating.md#choose-what-happens-in-an-outage]: crate::guide::migrating#choose-what-happens-in-an-outage",
     doc = "[migrating.md#towers-layers-in-axum]: crate::guide::migrating#towers-layers-in-axum",
+    doc = "[operations.md#logs]: crate::guide::operations#logs",
     doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md]: crate::guide::retry",

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tower::Layer;
 
-use crate::classify::ByError;
+use crate::classify::{ByError, ByPredicate};
 use crate::context::Ambient;
 use crate::error::ConfigError;
 use crate::layer::{DryRun, LayerControl, LayerStats, StackDeadline, Validate, handle};
@@ -46,6 +46,45 @@ impl BreakerLayer {
                 when_open: WhenOpen::Reject,
             },
         })
+    }
+}
+
+impl<X, H> BreakerLayer<ByError, X, H> {
+    /// Counts only those errors of the service as failures for which `is_failure` returns true. Any
+    /// other error shows that the service works, so the breaker counts a success.
+    ///
+    /// ```
+    /// use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
+    /// use std::io::{self, ErrorKind};
+    /// use tower::{ServiceBuilder, ServiceExt};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), mainstay::ConfigError> {
+    /// let is_down = |error: &io::Error| error.kind() != ErrorKind::NotFound;
+    /// let breaker = BreakerLayer::new("files", BreakerConfig::default())?;
+    /// let circuit = breaker.handle();
+    /// let files = ServiceBuilder::new()
+    ///     .layer(breaker.failure_if(is_down))
+    ///     .layer(mainstay::error::layer())
+    ///     .service_fn(async |()| Err::<(), _>(io::Error::from(ErrorKind::NotFound)));
+    ///
+    /// for _ in 0..100 {
+    ///     assert!(files.clone().oneshot(()).await.is_err());
+    /// }
+    /// assert_eq!(circuit.state(), State::Closed);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The predicate gets the service's own error, and never a [`Rejection`](crate::Rejection). So
+    /// a timeout of an inner layer is still a failure. The closure of a retry layer's `retry_if`
+    /// fits here too. To read responses, use [`classify`](Self::classify) instead.
+    #[must_use]
+    pub fn failure_if<P, E>(self, is_failure: P) -> BreakerLayer<ByPredicate<P, E>, X, H>
+    where
+        P: Fn(&E) -> bool + Clone,
+    {
+        self.classify(ByPredicate::new(is_failure))
     }
 }
 

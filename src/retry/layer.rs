@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tower::Layer;
 
-use crate::classify::{ByError, Declined, Failure};
+use crate::classify::{ByError, ByPredicate, Declined, Failure};
 use crate::context::Ambient;
 use crate::error::ConfigError;
 use crate::layer::{LayerControl, LayerStats, StackDeadline, Validate, handle};
@@ -146,6 +146,46 @@ impl RetryLayer {
             replay: ByClone,
             context: Ambient,
         })
+    }
+}
+
+impl<R, X> RetryLayer<ByError, R, X> {
+    /// Retries only those errors of the service for which `is_transient` returns true. The caller
+    /// gets any other error at once. Pass the same closure to a breaker's `failure_if`.
+    ///
+    /// ```
+    /// use mainstay::retry::RetryLayer;
+    /// use std::io::{self, ErrorKind};
+    /// use tower::{ServiceBuilder, ServiceExt};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), mainstay::ConfigError> {
+    /// let is_reset = |error: &io::Error| error.kind() == ErrorKind::ConnectionReset;
+    /// let retry = RetryLayer::new("files", 3)?.retry_if(is_reset);
+    /// let files = ServiceBuilder::new()
+    ///     .layer(retry.clone())
+    ///     .layer(mainstay::error::layer())
+    ///     .service_fn(async |()| Err::<(), _>(io::Error::from(ErrorKind::NotFound)));
+    ///
+    /// assert!(files.oneshot(()).await.is_err());
+    /// assert_eq!(retry.handle().snapshot().further_attempts(), 0);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The predicate gets the service's own error, and never a [`Rejection`](crate::Rejection).
+    /// **So a timeout of an inner layer is still retried, and the request must be safe to run
+    /// twice.** To change that, or to read responses, use [`classify`](Self::classify) instead.
+    ///
+    /// Name the type of the closure's argument. If the service fails with
+    /// [`BoxError`](tower::BoxError), the argument is a `&BoxError`, and the stack needs no
+    /// [`error::layer()`](crate::error::layer).
+    #[must_use]
+    pub fn retry_if<P, E>(self, is_transient: P) -> RetryLayer<ByPredicate<P, E>, R, X>
+    where
+        P: Fn(&E) -> bool + Clone,
+    {
+        self.classify(ByPredicate::new(is_transient))
     }
 }
 

@@ -28,8 +28,8 @@
 //! # }
 //! ```
 //!
-//! A *classifier* is a function that decides which results are failures. The layer's *handle* reads
-//! its counters:
+//! To retry only some errors, pass a closure to [`RetryLayer::retry_if`]. A *classifier* is a
+//! function that decides about every result. The layer's *handle* reads its counters:
 //!
 //! ```
 //! use mainstay::retry::{RetryConfig, RetryLayer, Stop};

@@ -6,6 +6,7 @@ mod files;
 mod fixtures;
 mod histories;
 mod nested;
+mod predicates;
 mod readiness;
 mod schedules;
 mod stops;

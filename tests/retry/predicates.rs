@@ -1,0 +1,180 @@
+//! `retry_if` and `failure_if`, with each kind of error type.
+
+use std::fmt;
+use std::future::pending;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
+use mainstay::retry::RetryLayer;
+use mainstay::stack::Stack;
+use mainstay::timeout::TimeoutLayer;
+use mainstay::{Error, Kind, Rejection, StackError};
+use tokio::time::sleep;
+use tower::util::BoxCloneSyncService;
+use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
+
+use crate::support::{MS, SECOND};
+
+/// It is neither `Clone` nor `Copy`, like most errors.
+#[derive(Debug, PartialEq)]
+enum DbError {
+    Busy,
+    NotFound,
+}
+
+impl fmt::Display for DbError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self:?}")
+    }
+}
+
+impl std::error::Error for DbError {}
+
+/// An error type that holds rejections itself.
+#[derive(Debug)]
+enum AppError {
+    Db(DbError),
+    Rejected(Rejection),
+}
+
+impl From<Rejection> for AppError {
+    fn from(rejection: Rejection) -> Self {
+        Self::Rejected(rejection)
+    }
+}
+
+impl StackError for AppError {
+    fn rejection(&self) -> Option<&Rejection> {
+        match self {
+            Self::Rejected(rejection) => Some(rejection),
+            Self::Db(_) => None,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Query {
+    Busy,
+    NotFound,
+    Hangs,
+}
+
+async fn run(query: Query) -> Result<(), DbError> {
+    match query {
+        Query::Busy => Err(DbError::Busy),
+        Query::NotFound => Err(DbError::NotFound),
+        Query::Hangs => pending().await,
+    }
+}
+
+type Db<E> = BoxCloneSyncService<Query, (), E>;
+
+/// Returns a database whose errors are converted, and its number of attempts.
+fn db<E: 'static>(convert: fn(DbError) -> E) -> (Db<E>, Arc<AtomicU32>) {
+    let attempts = Arc::new(AtomicU32::new(0));
+    let counter = Arc::clone(&attempts);
+    let service = service_fn(move |query| {
+        counter.fetch_add(1, Relaxed);
+        async move { run(query).await.map_err(convert) }
+    });
+    (Db::new(service), attempts)
+}
+
+/// Returns a retry, a breaker that opens after six consecutive failures, and a timeout.
+fn layers() -> (RetryLayer, BreakerLayer, TimeoutLayer) {
+    let config = BreakerConfig::textbook(60 * SECOND).consecutive_failures(NonZeroU32::new(6));
+    (
+        RetryLayer::new("db", 3).unwrap(),
+        BreakerLayer::new("db", config).unwrap(),
+        TimeoutLayer::new("db", SECOND).unwrap(),
+    )
+}
+
+/// Checks a stack of [`layers`] whose predicate accepts only `DbError::Busy`.
+async fn assert_only_busy_and_timeouts_count<E: StackError>(db: Db<E>, attempts: &AtomicU32) {
+    let call = async |query| {
+        let error = db.clone().oneshot(query).await.unwrap_err();
+        let kind = error.rejection().map(Rejection::kind);
+        (kind, attempts.swap(0, Relaxed))
+    };
+    for _ in 0..100 {
+        assert_eq!(call(Query::NotFound).await, (None, 1));
+    }
+    assert_eq!(call(Query::Busy).await, (None, 3));
+    assert_eq!(call(Query::Hangs).await, (Some(Kind::Timeout), 3));
+    assert_eq!(call(Query::NotFound).await, (Some(Kind::CircuitOpen), 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn predicate_gets_the_own_error_above_the_error_layer() {
+    // A closure that captures a value serves both layers too.
+    let transient = Arc::new(DbError::Busy);
+    let is_busy = move |error: &DbError| *error == *transient;
+    let (retry, breaker, timeout) = layers();
+    let retry = retry.retry_if(is_busy.clone());
+    let breaker = breaker.failure_if(is_busy);
+    let (db, attempts) = db(|error| error);
+    let db = Db::new((retry, breaker, timeout, mainstay::error::layer()).layer(db));
+    let error = db.clone().oneshot(Query::NotFound).await.unwrap_err();
+    assert!(matches!(error, Error::Inner(DbError::NotFound)));
+    attempts.store(0, Relaxed);
+    assert_only_busy_and_timeouts_count(db, &attempts).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn predicate_gets_a_boxed_error_but_no_rejection() {
+    let is_busy = |error: &BoxError| *error.downcast_ref::<DbError>().unwrap() == DbError::Busy;
+    let (retry, breaker, timeout) = layers();
+    let layers = (
+        retry.retry_if(is_busy),
+        breaker.failure_if(is_busy),
+        timeout,
+    );
+    let (db, attempts) = db(BoxError::from);
+    assert_only_busy_and_timeouts_count(Db::new(layers.layer(db)), &attempts).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn predicate_gets_an_own_stack_error_but_no_rejection() {
+    fn is_busy(error: &AppError) -> bool {
+        match error {
+            AppError::Db(error) => *error == DbError::Busy,
+            AppError::Rejected(rejection) => panic!("the predicate got {rejection}"),
+        }
+    }
+
+    let (retry, breaker, timeout) = layers();
+    let layers = (
+        retry.retry_if(is_busy),
+        breaker.failure_if(is_busy),
+        timeout,
+    );
+    let (db, attempts) = db(AppError::Db);
+    assert_only_busy_and_timeouts_count(Db::new(layers.layer(db)), &attempts).await;
+}
+
+/// If the breaker ignored the other errors, it would see only failures here, and no probe would
+/// close the circuit.
+#[tokio::test(start_paused = true)]
+async fn other_errors_are_successes_as_with_run_if() {
+    let is_busy = |error: &DbError| *error == DbError::Busy;
+    let layer = BreakerLayer::new("db", BreakerConfig::default()).unwrap();
+    let circuit = layer.handle();
+    let db = (layer.failure_if(is_busy), mainstay::error::layer()).layer(service_fn(run));
+    let stack = Stack::plain_client("db").without_retry().build().unwrap();
+    let handle = stack.handle();
+    let states = async |queries: &[Query]| {
+        for query in queries.iter().cycle().take(2000) {
+            drop(db.clone().oneshot(*query).await);
+            drop(stack.run_if(is_busy, || run(*query)).await);
+            sleep(10 * MS).await;
+        }
+        [circuit.state(), handle.breaker().unwrap().state()]
+    };
+    let closed = [State::Closed; 2];
+    assert_eq!(states(&[Query::NotFound, Query::Busy]).await, closed);
+    assert!(!states(&[Query::Busy]).await.contains(&State::Closed));
+    assert_eq!(states(&[Query::NotFound]).await, closed);
+}
