@@ -87,7 +87,7 @@ fn the_front_page_has_the_programs_of_the_readme() {
     let readme = include_str!("../README.md");
     let blocks = readme.split("```").skip(1).step_by(2);
     let blocks: Vec<_> = blocks.filter(|block| !block.starts_with("sh")).collect();
-    assert_eq!(blocks.len(), 9);
+    assert_eq!(blocks.len(), 8);
     for block in blocks {
         let (_, code) = block.split_once('\n').unwrap();
         assert!(front_page.contains(code), "src/lib.rs lacks:\n{code}");
