@@ -402,6 +402,17 @@ step_simulations() {
     tested cargo test --locked --quiet --lib -- --ignored --skip larger_bounds
 }
 
+# Draws the simulated figures and tables into a copy of their pages. MAINSTAY_FIGURES chooses one figure.
+step_figures() {
+    local name=${MAINSTAY_FIGURES:-all} drawn=$scratch/measurements
+    cp -r docs/measurements "$drawn"
+    CARGO_INCREMENTAL=0 cargo run --locked --profile plain --manifest-path benches/figures/Cargo.toml -- "$name" "$drawn"
+    diff --recursive --unified=0 --exclude='*.csv' docs/measurements "$drawn" || {
+        echo "a figure is stale; run \`cargo run --profile plain -- $name\` in benches/figures, and check the text that quotes it"
+        return 1
+    }
+}
+
 # Compares the balancer with nginx, HAProxy, tower's balancer and a random choice.
 step_balance() {
     need_programs nginx haproxy

@@ -28,6 +28,7 @@ jobs:
           - debezium
           - deployments
           - feature-pairs
+          - figures
           - fuzz
           - kubernetes
           - linearizability
