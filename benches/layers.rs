@@ -10,16 +10,52 @@
 )]
 #[path = "cases/mod.rs"]
 mod cases;
-
-use std::time::Duration;
+#[path = "cases/rounds.rs"]
+mod rounds;
 
 use cases::{AnswerLater as Inner, Case, breaker, bulkhead, floor, idempotency};
 use cases::{rate, retry, stack, timeout, web};
-use tokio::time::Instant;
+use rounds::{CALLS, ROUNDS, Subject, measure_in_turns};
 
-const ROUNDS: usize = 2001;
-/// A round is shorter than a time slice, so that a busy machine disturbs few rounds.
-const CALLS: u32 = 100;
+struct Row {
+    name: &'static str,
+    /// The service without the layer.
+    bare: Subject,
+    mainstay: Subject,
+    tower: Option<Subject>,
+}
+
+impl Row {
+    fn new(name: &'static str, mainstay: impl Case + 'static) -> Self {
+        Self {
+            name,
+            bare: Subject::new(floor::service(Inner)),
+            mainstay: Subject::new(mainstay),
+            tower: None,
+        }
+    }
+
+    fn bare(mut self, bare: impl Case + 'static) -> Self {
+        self.bare = Subject::new(bare);
+        self
+    }
+
+    fn tower(mut self, tower: impl Case + 'static) -> Self {
+        self.tower = Some(Subject::new(tower));
+        self
+    }
+
+    fn subjects(&mut self) -> impl Iterator<Item = &mut Subject> {
+        let always = [&mut self.bare, &mut self.mainstay];
+        always.into_iter().chain(&mut self.tower)
+    }
+
+    fn print(&self) {
+        let added = |subject: &Subject| format!("{:.0}", subject.added_to(&self.bare));
+        let tower = self.tower.as_ref().map_or("-".to_owned(), added);
+        println!("{:<44}{:>9}{tower:>9}", self.name, added(&self.mainstay));
+    }
+}
 
 fn main() {
     let runtime = cases::runtime();
@@ -27,57 +63,29 @@ fn main() {
     let first = idempotency::mainstay_miss(Inner);
     let duplicate = idempotency::mainstay_hit(Inner);
     let _entered = runtime.enter();
-    let bare = time(floor::service(Inner));
-    let row = |name, ours, towers: Option<Duration>| {
-        let added = |time: Duration| time.saturating_sub(bare).as_nanos().to_string();
-        let towers = towers.map_or("-".to_owned(), added);
-        println!("{name:<44}{:>9}{towers:>9}", added(ours));
-    };
+    let four = "these four together (tower: no breaker)";
+    let trace = "trace context, read and sent on";
+    let mut rows = [
+        Row::new("timeout", timeout::mainstay(Inner)).tower(timeout::tower(Inner)),
+        Row::new("retry with backoff", retry::mainstay(Inner)).tower(retry::tower_backoff(Inner)),
+        Row::new("bulkhead", bulkhead::mainstay(Inner)).tower(bulkhead::tower(Inner)),
+        Row::new("circuit breaker", breaker::mainstay_time_window(Inner)),
+        Row::new(four, stack::mainstay(Inner)).tower(stack::tower(Inner)),
+        Row::new("rate limit", rate::mainstay(Inner)),
+        Row::new(trace, web::mainstay_trace_both(Inner)).bare(web::floor(Inner)),
+        Row::new("idempotency in memory, a new key", first),
+        Row::new("idempotency in memory, a duplicate", duplicate),
+    ];
 
     println!("Nanoseconds that a layer adds to one successful call. Lower is better.\n");
+    measure_in_turns(rows.iter_mut().flat_map(Row::subjects));
     println!("{:<44}{:>9}{:>9}", "Layer", "mainstay", "tower");
-    let towers = time(timeout::tower(Inner));
-    row("timeout", time(timeout::mainstay(Inner)), Some(towers));
-    let towers = time(retry::tower_backoff(Inner));
-    row(
-        "retry with backoff",
-        time(retry::mainstay(Inner)),
-        Some(towers),
-    );
-    let towers = time(bulkhead::tower(Inner));
-    row("bulkhead", time(bulkhead::mainstay(Inner)), Some(towers));
-    row(
-        "circuit breaker",
-        time(breaker::mainstay_time_window(Inner)),
-        None,
-    );
-    let towers = time(stack::tower(Inner));
-    let all = "these four together (tower: no breaker)";
-    row(all, time(stack::mainstay(Inner)), Some(towers));
-    row("rate limit", time(rate::mainstay(Inner)), None);
-    let traced = time(web::mainstay_trace_both(Inner)) + bare;
-    let traced = traced.saturating_sub(time(web::floor(Inner)));
-    row("trace context, read and sent on", traced, None);
-    row("idempotency in memory, a new key", time(first), None);
-    row("idempotency in memory, a duplicate", time(duplicate), None);
+    rows.iter().for_each(Row::print);
 
     println!(
-        "\nThe median of {ROUNDS} rounds of {CALLS} calls, on one thread, with no metrics recorder."
+        "\nThe median of {ROUNDS} rounds of {CALLS} calls. All cells take turns on one thread."
     );
     println!("The service waits once, as a call over a network does. \"-\": not compared.");
+    println!("There is no metrics recorder, and no subscriber of `tracing`.");
     println!("docs/benchmarks.md has the cost in a real server and client.");
-}
-
-/// Returns the median time of one call.
-fn time(mut service: impl Case) -> Duration {
-    let round = |_| {
-        let start = Instant::now();
-        for _ in 0..CALLS {
-            assert!(cases::call(&mut service, 1), "the call succeeds");
-        }
-        start.elapsed() / CALLS
-    };
-    let mut rounds: Vec<_> = (0..ROUNDS).map(round).collect();
-    rounds.sort_unstable();
-    rounds[ROUNDS / 2]
 }

@@ -6,12 +6,13 @@ mod columns;
 mod publish;
 #[path = "../../instructions/recorder.rs"]
 mod recorder;
+#[path = "../../cases/rounds.rs"]
 mod rounds;
 
 use std::process::ExitCode;
 
 use crate::columns::{Column, ROWS};
-use crate::rounds::{CALLS, ROUNDS, Subject};
+use crate::rounds::{CALLS, ROUNDS, Subject, measure_in_turns};
 
 const HELP: &str = "\
 cargo run --profile plain [-- --write]
@@ -39,12 +40,8 @@ fn main() -> ExitCode {
     recorder::install(0_u8);
     columns.push(("mainstay with a recorder", columns::mainstay()));
 
-    for _ in 0..ROUNDS {
-        bare.measure_round();
-        for (_, column) in &mut columns {
-            column.iter_mut().flatten().for_each(Subject::measure_round);
-        }
-    }
+    let cells = columns.iter_mut().flat_map(|(_, column)| column).flatten();
+    measure_in_turns([&mut bare].into_iter().chain(cells));
     publish::table("benches/peers", &markdown(&columns, &bare), writes);
     println!("The median of {ROUNDS} rounds of {CALLS} calls, on one thread.");
     ExitCode::SUCCESS
