@@ -24,7 +24,8 @@ pub struct RedisStore<C> {
 
 impl<C: Connection> RedisStore<C> {
     /// Creates a store that sends all its requests through `connection`. Use a connection that
-    /// reconnects by itself, such as a [`RedisConnection`](crate::RedisConnection).
+    /// reconnects by itself, such as a [`RedisConnection`](crate::RedisConnection) or a
+    /// [`RedisCluster`](crate::RedisCluster).
     pub fn new(connection: C, config: RedisConfig) -> Self {
         let server = Server::new(connection, &config);
         Self { server }

@@ -4,10 +4,14 @@
 
 #[expect(dead_code, reason = "these tests need no confirming store")]
 mod primary;
+#[path = "outages/redis_cluster.rs"]
+mod redis_cluster;
 mod support;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use mainstay::coordination::LeaseStore as _;
@@ -15,7 +19,7 @@ use mainstay::idempotency::Store as _;
 use mainstay::rate::RateStore as _;
 use mainstay_redis::{Connection, RedisConfig, RedisConnection, RedisLease, RedisStore};
 use mainstay_store_tests::{Engine, Proxy, redis, sentinel};
-use redis::cluster::{ClusterClient, NodeAddress};
+use redis::cluster::{ClusterClient, ClusterClientBuilder, NodeAddress};
 use redis::cluster_async::ClusterConnection;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -28,6 +32,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The network route from a client to a server.
 struct Way {
     proxy: Proxy,
+    /// The number of connections that clients have opened.
+    opened: Arc<AtomicU64>,
     _logins: JoinSet<()>,
 }
 
@@ -42,14 +48,18 @@ impl Way {
         let proxy = Proxy::new(listener.local_addr().unwrap()).await;
         proxy.delay(SECOND / 20);
         let server = server.server.address();
+        let opened = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&opened);
         let mut logins = JoinSet::new();
         logins.spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
+                counter.fetch_add(1, Relaxed);
                 tokio::spawn(forward_late(client, server));
             }
         });
         Self {
             proxy,
+            opened,
             _logins: logins,
         }
     }
@@ -234,13 +244,27 @@ impl Cluster {
         Self { nodes, ways }
     }
 
-    /// Connects through the first `listed` nodes.
-    async fn connect(&self, listed: usize, limit: Option<Duration>) -> ClusterConnection {
+    /// Returns a client that lists the first `listed` nodes.
+    fn client(&self, listed: usize) -> ClusterClientBuilder {
         let name = |address: SocketAddr| NodeAddress::new("127.0.0.1", address.port());
         let servers = self.nodes.iter().map(|node| node.server.address());
         let proxies = self.ways.iter().map(|way| name(way.proxy.address()));
         let ways: HashMap<_, _> = servers.clone().map(name).zip(proxies).collect();
-        let client = ClusterClient::builder(servers.take(listed).map(url)).node_address_map(ways);
+        ClusterClient::builder(servers.take(listed).map(url)).node_address_map(ways)
+    }
+
+    /// Returns the ids of the connections that the README's user has to a node.
+    async fn logins(&self, node: usize) -> Vec<String> {
+        let stats = tell(&self.nodes[node], "CLIENT LIST").await;
+        let clients = stats.lines().filter(|line| line.contains("user=billing"));
+        clients
+            .map(|line| line.split(' ').next().unwrap().to_owned())
+            .collect()
+    }
+
+    /// Connects through the first `listed` nodes.
+    async fn connect(&self, listed: usize, limit: Option<Duration>) -> ClusterConnection {
+        let client = self.client(listed);
         let client = match limit {
             Some(limit) => client.response_timeout(limit),
             None => client,
@@ -255,7 +279,8 @@ impl Cluster {
     }
 }
 
-/// The client has its default settings, so it has no time limit for responses.
+/// The client has its default settings, so it has no time limit for responses. A plain
+/// `ClusterConnection` passes this only up to `redis` 1.8.5.
 #[tokio::test]
 async fn cluster_recovers_from_each_fault() {
     let run = async |fault: Option<Fault>| {
@@ -273,19 +298,15 @@ async fn cluster_recovers_from_each_fault() {
     tokio::join!(first, second, third, fourth, Box::pin(run(None)));
 }
 
+/// From `redis` 1.8.6, the case without a timeout hangs if the client asks the old primary for the
+/// slots.
 #[tokio::test]
 async fn cluster_follows_the_failover_of_a_silent_primary() {
     let run = async |listed, limit| {
         let cluster = Cluster::start().await;
         let connection = cluster.connect(listed, limit).await;
         let fault = async {
-            let logins = async || {
-                let stats = tell(&cluster.nodes[1], "CLIENT LIST").await;
-                let clients = stats.lines().filter(|line| line.contains("user=billing"));
-                clients
-                    .map(|line| line.split(' ').next().unwrap().to_owned())
-                    .collect::<Vec<_>>()
-            };
+            let logins = async || cluster.logins(1).await;
             let before = logins().await;
             cluster.nodes[0].server.pause();
             sleep(SECOND * 7).await;

@@ -3,12 +3,13 @@
 mod primary;
 mod support;
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mainstay::Rng;
 use mainstay::idempotency::{Claim, Claimed, Fenced, Owner, Store, Stored};
-use mainstay_redis::{Connection, Error, RedisConfig, RedisStore};
+use mainstay_redis::{Connection, Error, RedisCluster, RedisConfig, RedisStore};
 use mainstay_store_tests::{Command, Contest, Engine, Proxy, program, redis, rounds};
 use redis::aio::ConnectionManager;
 use redis::cluster::ClusterClient;
@@ -161,6 +162,35 @@ async fn cluster_grants_each_key_once() {
     };
     let won = contest.each_key_is_won_once(&[store]).await;
     assert_eq!(won.claims, 200);
+}
+
+/// The line of the changelog for 0.1.8.
+#[tokio::test]
+async fn upgrade_step_opens_a_cluster() -> redis::RedisResult<()> {
+    fn has_auto_traits(_: &(impl Send + Sync + Unpin + UnwindSafe + RefUnwindSafe)) {}
+
+    let node = redis(&["--cluster-enabled", "yes", "--appendonly", "no"]).await;
+    let slots: Vec<_> = (0..16384).map(|slot| slot.to_string()).collect();
+    tell(&node, &format!("CLUSTER ADDSLOTS {}", slots.join(" "))).await;
+    eventually(async || tell(&node, "CLUSTER INFO").await.contains("state:ok")).await;
+    let client = ClusterClient::builder([format!("redis://{}/", node.server.address())])
+        .connection_timeout(Duration::from_secs(60))
+        .build()?;
+
+    let mut connection = RedisCluster::open(client).await?;
+
+    let store = RedisStore::new(connection.clone(), RedisConfig::default());
+    has_auto_traits(&store);
+    let granted = store.claim(&claim()).await.unwrap();
+    assert_eq!(granted, Claimed::Acquired { attempt: 1 });
+    assert_eq!(store.eviction_policy().await.unwrap(), None);
+    let mut own = redis::pipe();
+    let counts = own.incr("own", 1).incr("own", 1);
+    assert_eq!(
+        counts.query_async::<[u8; 2]>(&mut connection).await?,
+        [1, 2]
+    );
+    Ok(())
 }
 
 /// Returns how often a server has run a command.
