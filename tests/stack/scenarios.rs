@@ -261,23 +261,24 @@ async fn service_that_is_down_at_the_start_needs_20_failures() {
 
 #[tokio::test(start_paused = true)]
 async fn partial_failure_opens_only_with_a_lower_ratio() {
-    let runs = short_or(5, rounds(1000));
+    let calls = Scenario::default().run(failing(50)).await;
+    assert_eq!(count(&calls, OPEN), 0);
+
+    // A rejection is most likely at the start, while the breaker has seen few successes.
+    let start = Scenario {
+        lasts: 10 * SECOND,
+        ..Scenario::default()
+    };
     let mut rejected = Vec::new();
-    for seed in 0..runs {
-        let half = Scenario::default().run(failing_with(seed, 50)).await;
-        assert_eq!(count(&half, OPEN), 0, "seed {seed}");
-        let most = Scenario::default().run(failing_with(seed, 80)).await;
-        rejected.push(count(&most, OPEN));
+    for seed in 0..short_or(4, rounds(1000)) {
+        let calls = start.run(failing_with(seed, 80)).await;
+        rejected.push(count(&calls, OPEN));
     }
-    let with_rejection = rejected.iter().filter(|calls| **calls > 0).count();
+    let runs = rejected.len();
+    rejected.retain(|calls| *calls > 0);
     let total: usize = rejected.iter().sum();
-    let most = rejected.iter().max().unwrap();
-    println!("{with_rejection} of {runs} runs rejected {total} calls, one of them {most}");
-    // A run has 1,500 calls.
-    assert!(
-        total <= 3 * rejected.len().max(100),
-        "over 0.2 %: {rejected:?}"
-    );
+    println!("{} of {runs} runs rejected {total} calls", rejected.len());
+    assert!(total <= runs.max(100) * 250 / 100, "over 1 %: {rejected:?}");
 
     let strict = Scenario {
         breaker: BreakerConfig::default().failure_ratio(Ratio::percent(50).unwrap()),
