@@ -215,17 +215,22 @@ step_api() {
 }
 
 # The lock file pins old versions, but users get the newest. Some tests check our assumptions about private details of
-# reqwest and hyper. The test of compiler errors is skipped, because these errors quote the dependencies.
+# reqwest, hyper and the stores' drivers. Almost no dependency is shared with the other steps, so it has its own target folder.
 step_newest-dependencies() {
-    local copy=$target/newest
+    local copy=$target/newest/source
+    # These errors quote the dependencies.
+    local compiler_errors=(--skip=incorrect_stack_has_helpful_compiler_error)
+    # A plain `ClusterConnection` recovers only up to redis 1.8.5, as the README of that store says.
+    local plain_cluster=(--skip=cluster_recovers_from_each_fault --skip=cluster_follows_the_failover_of_a_silent_primary)
     need git git ca-certificates
     rm -rf "$copy"
     mkdir -p "$copy"
     git ls-files --cached --others --exclude-standard | tar c --files-from - --ignore-failed-read | tar x -C "$copy"
+    export CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/newest/target
     cd "$copy" || return
     CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=allow cargo update
-    CARGO_TARGET_DIR=$target tested cargo test --quiet --lib --tests \
-        --config=profile.dev.package.mainstay.codegen-units=3 -- --skip incorrect_stack_has_helpful_compiler_error
+    tested cargo test --quiet --no-fail-fast --lib --tests -- "${compiler_errors[@]}"
+    test_others --quiet --no-fail-fast -- "${skip_timed[@]}" "${plain_cluster[@]}"
 }
 
 # With an example, the dependencies have the same features as for clippy, and are not checked again.
