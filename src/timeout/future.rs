@@ -31,9 +31,9 @@ pub struct ResponseFuture<F> {
 #[derive(Debug)]
 enum State<F> {
     Called(#[pin] RunningCall<F>),
-    /// Rejected without a call of the inner service. The first poll takes the rejection.
-    Rejected(Option<Rejection>),
-    Done,
+    /// No inner future is running. A call that was rejected at once keeps its rejection here until
+    /// the first poll. A third variant for that costs 5 to 8 instructions (`.ci/counts.py`).
+    Done(Option<Rejection>),
 }
 
 /// A call that has reached the inner service. Field order matters: `inner` is dropped first, so the
@@ -104,7 +104,7 @@ impl<F> ResponseFuture<F> {
 
     pub(super) const fn rejected(rejection: Rejection) -> Self {
         Self {
-            state: State::Rejected(Some(rejection)),
+            state: State::Done(Some(rejection)),
         }
     }
 }
@@ -129,16 +129,13 @@ where
                 if let Poll::Ready(result) = call.inner.poll(cx) {
                     call.call_guard.record_result(&result);
                     // Drops the inner future before the caller gets the result.
-                    state.set(State::Done);
+                    state.set(State::Done(None));
                     return Poll::Ready(result);
                 }
-                let expiry = poll_expiry(call.timer, call.phase, call.call_guard, cx);
-                Some(ready!(expiry))
+                ready!(poll_expiry(call.timer, call.phase, call.call_guard, cx))
             }
-            StateProjection::Rejected(rejection) => rejection.take(),
-            StateProjection::Done => None,
+            StateProjection::Done(rejection) => rejection.take().expect("polled after ready"),
         };
-        let rejection = rejection.expect("polled after ready");
         Poll::Ready(Err(state.end_with(rejection).into()))
     }
 }
@@ -152,7 +149,7 @@ impl<F> State<F> {
         let _expired = rejection
             .limit_and_elapsed()
             .map(|(_, it)| enter_timed_out(it));
-        self.set(Self::Done);
+        self.set(Self::Done(None));
         rejection
     }
 }
