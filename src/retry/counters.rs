@@ -1,12 +1,13 @@
 //! Counters and events of a retry layer, and the reasons why a call is not retried.
 
 use std::fmt;
+use std::sync::Once;
 use std::time::Duration;
 
 use crate::error::Kind;
 use crate::sync::Lock;
 use crate::sync::atomic::{AtomicU64, Ordering};
-use crate::telemetry::{Calls, Counter, Labels, decided, event};
+use crate::telemetry::{Calls, Counter, Labels, decided, event, warning};
 use crate::time::Instant;
 
 /// The counters and events of one layer.
@@ -16,6 +17,7 @@ pub(super) struct RetryCounters {
     attempts: ExportedCounter,
     stops: Box<[ExportedCounter; Stop::ALL.len()]>,
     exhaustion: Lock<BudgetExhaustion>,
+    unready_warning: Once,
 }
 
 /// The counters of a [`RetryLayer`](super::RetryLayer) since it was created.
@@ -79,6 +81,7 @@ impl RetryCounters {
             )),
             stops: Box::new(Stop::ALL.map(|stop| ExportedCounter::new(stops(stop)))),
             exhaustion: Lock::default(),
+            unready_warning: Once::new(),
             calls: Calls::new(scope, &[Kind::DeadlineExceeded, Kind::NotReady]),
         }
     }
@@ -98,6 +101,18 @@ impl RetryCounters {
             count.add();
         }
         decided(self.calls.labels(), "call not retried", why.label());
+    }
+
+    /// Logs the first retry that has waited in vain for a busy inner service. A user of tower's
+    /// limits expects a retry to wait without a time limit.
+    pub(super) fn warn_of_unready(&self, ready_max: Duration) {
+        self.unready_warning.call_once(|| {
+            warning(
+                self.calls.labels(),
+                "a retry was not sent, because the inner service was not ready",
+                format_args!("it waited for {ready_max:?}; to wait longer, raise `ready_max`"),
+            );
+        });
     }
 
     /// Records whether the budget allowed a retry at `now`. Logs when the budget becomes exhausted,

@@ -99,7 +99,8 @@
 //!
 //! - If it takes longer ([`Stop::NotReady`]), the call ends with the last response or error,
 //!   unchanged. The layer therefore keeps that response until it sends the next attempt, together
-//!   with its connection and anything else that its body holds.
+//!   with its connection and anything else that its body holds. The first such call logs a
+//!   warning.
 //! - If readiness fails, the call ends with that error.
 //!
 //! The layer changes the last result in one case. The last attempt may end in a

@@ -319,14 +319,18 @@ where
     /// Limits the wait for readiness. Returns the reason to stop once the service has been unready
     /// for too long.
     fn poll_unready(&self, mut timer: Pin<&mut Timer>, cx: &mut Context<'_>) -> Poll<Stop> {
+        let shared = self.guard.shared();
+        let ready_max = || *shared.settings().get().ready_max;
         if !timer.is_armed() {
-            let ready_max = *self.guard.shared().settings().get().ready_max;
             timer
                 .as_mut()
-                .arm("retry", self.state.ready_by(ready_max, time::now()));
+                .arm("retry", self.state.ready_by(ready_max(), time::now()));
         }
         ready!(timer.poll_fired(cx));
         let overdue = self.state.stop_reason_at(time::now());
+        if overdue.is_none() {
+            shared.counters().warn_of_unready(ready_max());
+        }
         Poll::Ready(overdue.unwrap_or(Stop::NotReady))
     }
 

@@ -126,6 +126,22 @@ async fn unready_service_ends_the_call_with_the_last_error() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn unready_service_logs_one_warning() {
+    let events = crate::support::Events::capture();
+    let mut upstream = upstream(exact());
+    for _ in 0..3 {
+        let call = upstream.call();
+        upstream.fails().await;
+        call.await.unwrap().unwrap_err();
+    }
+    assert_eq!(stops(&upstream.layer.handle()), [(Stop::NotReady, 3)]);
+    let mut warnings = events.lines();
+    warnings.retain(|line| line.level == tracing::Level::WARN);
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].fields.contains("`ready_max`"), "{warnings:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn retry_waits_for_readiness_up_to_ready_max() {
     let start = Instant::now();
     let mut upstream = upstream(exact());
