@@ -799,6 +799,7 @@ pub mod releasing {}
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
