@@ -75,7 +75,9 @@ fn errors(program: &Path, libraries: &BTreeMap<String, PathBuf>) -> String {
     for (name, file) in libraries {
         rustc.arg(format!("--extern={name}={}", file.display()));
     }
-    let compiled = rustc.arg(program).output().unwrap();
+    // The names of closures contain this path.
+    rustc.arg(program.to_str().unwrap().replace('\\', "/"));
+    let compiled = rustc.output().unwrap();
     assert!(!compiled.status.success(), "{} compiles", program.display());
     let errors = String::from_utf8(compiled.stderr).unwrap();
     let lines = errors.lines();

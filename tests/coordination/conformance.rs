@@ -5,14 +5,13 @@ use std::sync::{Arc, Mutex};
 
 use mainstay::coordination::conformance::{check, check_expiry};
 use mainstay::coordination::{
-    AcceptorId, AcceptorService, AcquireError, Clock, EphemeralTokenStore, FencingToken,
-    FolderLease, Grant, LeaseStore, NodeId, QuorumConfig, QuorumLease, RenewError, Safety, Timing,
-    TimingConfig, TokioClock,
+    AcceptorId, AcceptorService, AcquireError, Clock, EphemeralTokenStore, FencingToken, Grant,
+    LeaseStore, NodeId, QuorumConfig, QuorumLease, RenewError, Safety, Timing, TimingConfig,
+    TokioClock,
 };
 use mainstay::test_util::{Failure, Report};
 
 use crate::fixtures::token;
-use crate::folder::Folder;
 
 type Quorum = QuorumLease<AcceptorService>;
 
@@ -41,9 +40,12 @@ async fn quorum_passes_all_cases() {
     check_expiry(quorum()).await.unwrap();
 }
 
+#[cfg(unix)]
 #[tokio::test(start_paused = true)]
 async fn folder_passes_the_cases_without_expiry() {
-    let folder = Folder::new();
+    use mainstay::coordination::FolderLease;
+
+    let folder = crate::folder::Folder::new();
     let open = |resource: &str, _| FolderLease::new(resource.to_owned(), &folder.0).unwrap();
     check(open).await.unwrap();
 }

@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use mainstay::coordination::{CampaignError, LeaderElection, Resigned, Term};
 use tokio::time::{Instant, advance, sleep};
 
-use super::folder::Folder;
 #[cfg(unix)]
+use super::folder::Folder;
 use crate::support::SECOND;
 
 /// Two candidates for one lock. The folder is removed with the test.
@@ -131,4 +131,15 @@ async fn shutdown_frees_the_lock() {
         drop(next);
         assert!(start.elapsed() < SECOND);
     }
+}
+
+#[cfg(not(unix))]
+#[tokio::test]
+async fn folder_reports_that_the_system_is_not_supported() {
+    let folder = std::env::temp_dir().join(format!("mainstay-folder-{}", std::process::id()));
+    let error = LeaderElection::in_folder("invoices", &folder).unwrap_err();
+    assert_eq!(error.field(), "folder");
+    let cause = "(file locks are not supported on this system)";
+    assert!(error.to_string().contains(cause), "{error}");
+    assert!(!folder.exists());
 }

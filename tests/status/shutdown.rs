@@ -11,13 +11,12 @@ use axum::body::Body;
 use axum::routing::post;
 use http::Request;
 use mainstay::Name;
-use mainstay::coordination::{CampaignError, LeaderElection};
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::shutdown::{Shutdown, ShutdownConfig, Stop};
 use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tower::ServiceExt as _;
 
@@ -274,8 +273,12 @@ fn times_out_of_range_are_rejected() {
     }
 }
 
+#[cfg(unix)]
 #[tokio::test]
 async fn leader_releases_its_lease_before_the_end() {
+    use mainstay::coordination::{CampaignError, LeaderElection};
+    use tokio::sync::mpsc;
+
     let folder = std::env::temp_dir().join(format!("shutdown-{}", std::process::id()));
     std::fs::create_dir_all(&folder).unwrap();
     let [first, second] = [(); 2].map(|()| LeaderElection::in_folder("job", &folder).unwrap());

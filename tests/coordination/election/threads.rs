@@ -3,7 +3,6 @@
 //! The test controls the clock. Waits in real time end with an event, never after a fixed time.
 
 use std::future::pending;
-use std::process::Command;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
@@ -13,9 +12,7 @@ use mainstay::coordination::{
     RenewError, Resigned, Safety, Timing, TimingConfig,
 };
 
-use tokio::runtime::Builder;
-
-use super::fixtures::{LeaseServer, state_name};
+use super::fixtures::state_name;
 use crate::fixtures::token;
 use crate::support::MS;
 
@@ -162,8 +159,16 @@ async fn blocked_driver_does_not_delay_end_of_work() {
     kit.released.recv().unwrap();
 }
 
+// On Windows, the test harness itself fails if it cannot start a thread.
+#[cfg(unix)]
 #[test]
 fn missing_thread_is_an_error() {
+    use std::process::Command;
+
+    use tokio::runtime::Builder;
+
+    use super::fixtures::LeaseServer;
+
     const CHILD: &str = "MAINSTAY_TEST_WITHOUT_THREADS";
     if std::env::var_os(CHILD).is_none() {
         // No thread can have such a large stack, so this process cannot start any thread.
