@@ -61,6 +61,7 @@ mod tests {
     use hyper_util::client::legacy::Client;
     use hyper_util::rt::{TokioExecutor, TokioIo};
     use tokio::io::AsyncReadExt as _;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -79,9 +80,12 @@ mod tests {
 
     #[tokio::test]
     async fn errors_of_the_pooled_client_are_recognised() {
-        let not_listening = tokio::net::TcpSocket::new_v4().unwrap();
-        not_listening.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let address = not_listening.local_addr().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        // This connection holds the port, so that no other test gets it.
+        let _client = TcpStream::connect(address).await.unwrap();
+        let _server = listener.accept().await.unwrap();
+        drop(listener);
         let client = Client::builder(TokioExecutor::new()).build_http::<String>();
         for (url, kind, failed) in [
             ("/orders".to_owned(), ClientError::InvalidRequest, None),

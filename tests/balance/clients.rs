@@ -12,8 +12,10 @@ use mainstay::balance::{Balance, BalanceConfig, BalanceLayer, Dns, Endpoint};
 use mainstay::grpc::IdempotentMethods;
 use mainstay::http::{ByStatus, ReqwestService};
 use mainstay::stack::{SendWith, Stack};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
+
+use crate::support::refusing_address;
 
 /// Starts a server that returns the `Host` and the target of each request.
 async fn echo() -> SocketAddr {
@@ -25,24 +27,16 @@ async fn echo() -> SocketAddr {
     address
 }
 
-/// Returns a port that refuses connections. It stays bound, so that no other test gets it.
-fn refusing() -> (TcpSocket, SocketAddr) {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let address = socket.local_addr().unwrap();
-    (socket, address)
-}
-
 /// Returns a layer whose first tier refuses, and the response that the second tier gives.
-async fn failover() -> (BalanceLayer<ByStatus>, TcpSocket, String) {
-    let ((socket, dead), live) = (refusing(), echo().await);
+async fn failover() -> (BalanceLayer<ByStatus>, String) {
+    let (dead, live) = (refusing_address(), echo().await);
     let url = |address| Endpoint::url(format!("http://{address}/v2/")).unwrap();
     let layer = BalanceLayer::http(
         "stock",
         [url(dead), url(live).tier(1)],
         BalanceConfig::default(),
     );
-    (layer.unwrap(), socket, format!("{live}/v2/items?id=7"))
+    (layer.unwrap(), format!("{live}/v2/items?id=7"))
 }
 
 const URL: &str = "http://stock.test/items?id=7";
@@ -53,7 +47,7 @@ fn reqwest() -> reqwest::ClientBuilder {
 
 #[tokio::test]
 async fn send_with_moves_a_refused_post_to_another_url() -> Result<(), BoxError> {
-    let (layer, _dead, expected) = failover().await;
+    let (layer, expected) = failover().await;
     let stack = Stack::client("stock").balance(layer.clone()).build()?;
     let request = reqwest().build()?.post(URL).body("order");
     assert_eq!(request.send_with(&stack).await?.text().await?, expected);
@@ -63,7 +57,7 @@ async fn send_with_moves_a_refused_post_to_another_url() -> Result<(), BoxError>
 
 #[tokio::test]
 async fn middleware_moves_a_refused_post_to_another_url() -> Result<(), BoxError> {
-    let (layer, _dead, expected) = failover().await;
+    let (layer, expected) = failover().await;
     let stack = Stack::client("stock").balance(layer).build()?;
     let client = reqwest_middleware::ClientBuilder::new(reqwest().build()?);
     let request = client.with(stack).build().post(URL).body("order");
@@ -73,7 +67,7 @@ async fn middleware_moves_a_refused_post_to_another_url() -> Result<(), BoxError
 
 #[tokio::test]
 async fn hyper_moves_a_refused_post_to_another_url() -> Result<(), BoxError> {
-    let (layer, _dead, expected) = failover().await;
+    let (layer, expected) = failover().await;
     let hyper = Client::builder(TokioExecutor::new()).build_http();
     let client = Stack::client("stock")
         .balance(layer)
@@ -87,7 +81,7 @@ async fn hyper_moves_a_refused_post_to_another_url() -> Result<(), BoxError> {
 
 #[tokio::test]
 async fn reqwest_keeps_the_name_with_a_client_for_each_address() -> Result<(), BoxError> {
-    let ((_socket, dead), live) = (refusing(), echo().await);
+    let (dead, live) = (refusing_address(), echo().await);
     let dns = Dns::new("stock.test:80", move |address| {
         let client = ReqwestService::new(reqwest().resolve("stock.test", address).build()?);
         Ok(Endpoint::url("http://stock.test")?
@@ -147,7 +141,7 @@ async fn grpc(status: u8) -> SocketAddr {
 
 #[tokio::test]
 async fn tonic_moves_a_call_past_dead_and_unavailable_servers() -> Result<(), BoxError> {
-    let (_socket, dead) = refusing();
+    let dead = refusing_address();
     let addresses = [dead, grpc(14).await, grpc(0).await];
     let endpoints = (0..).zip(addresses).map(|(tier, address)| {
         let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}"));

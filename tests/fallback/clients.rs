@@ -15,11 +15,12 @@ use mainstay::http::{ReplayBody, ReplayBodyLayer, ReqwestService};
 use mainstay::stack::{Outage as _, SendWith as _, Stack};
 use mainstay::switch::Switch;
 use mainstay::{Degraded, Executed, Kind, Ratio, error};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tonic::{Code, Status};
 use tower::{BoxError, Layer as _, ServiceExt as _};
 
 use crate::fixtures::{kind, spare, text};
+use crate::support::refusing_address;
 use crate::tonic_fixtures::{Kit, KitClient, one};
 
 /// Starts a server that returns the body of each request. At `/down` the status is 500.
@@ -33,21 +34,13 @@ async fn echo() -> SocketAddr {
     address
 }
 
-/// Returns a port that refuses connections. It stays bound, so that no other test gets it.
-fn refusing() -> (TcpSocket, SocketAddr) {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let address = socket.local_addr().unwrap();
-    (socket, address)
-}
-
 fn reqwest() -> reqwest::Client {
     reqwest::Client::builder().no_proxy().build().unwrap()
 }
 
 #[tokio::test]
 async fn all_layers_work_with_send_with_and_the_middleware() -> Result<(), BoxError> {
-    let (live, (_socket, dead), switch) = (echo().await, refusing(), Switch::new("a", true));
+    let (live, dead, switch) = (echo().await, refusing_address(), Switch::new("a", true));
     let teapot = || Response::builder().status(418).body("".into()).unwrap();
     let chaos = ChaosLayer::with_response::<Response<reqwest::Body>>;
     let chaos = chaos("a", ChaosConfig::default(), teapot)?;
@@ -122,7 +115,7 @@ async fn all_layers_work_with_send_with_and_the_middleware() -> Result<(), BoxEr
 
 #[tokio::test]
 async fn refused_post_goes_to_a_second_service_with_its_body() -> Result<(), BoxError> {
-    let (live, (_socket, dead)) = (echo().await, refusing());
+    let (live, dead) = (echo().await, refusing_address());
     let second = ReqwestService::new(reqwest());
     let second = second.map_request(move |mut request: Request<ReplayBody<reqwest::Body>>| {
         let path = request.uri().path();

@@ -13,7 +13,6 @@ use mainstay::http::ReplayBodyLayer;
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Executed, Kind};
-use tokio::net::TcpSocket;
 use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Code, Status};
@@ -21,7 +20,7 @@ use tower::{BoxError, Layer, Service, ServiceBuilder};
 
 use super::connection::connection_to;
 use super::tonic_fixtures::{Kit, KitClient, many, one};
-use crate::support::SECOND;
+use crate::support::{SECOND, refusing_address};
 
 const GET: &str = "/kit.Kit/Get";
 
@@ -80,12 +79,9 @@ fn serve(endpoint: Endpoint) -> Channel {
     channel
 }
 
-/// Connects to a port that is bound, but not listening.
 #[tokio::test]
 async fn failed_connection_has_same_status_as_without_stack() {
-    let taken = TcpSocket::new_v4().unwrap();
-    taken.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let url = format!("http://{}", taken.local_addr().unwrap());
+    let url = format!("http://{}", refusing_address());
     let channel = || Endpoint::from_shared(url.clone()).unwrap().connect_lazy();
 
     let alone = KitClient::new(channel()).unary(GET, Bytes::new()).await;

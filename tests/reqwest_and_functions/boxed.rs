@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use mainstay::breaker::BreakerConfig;
 use mainstay::classify::of_error;
 use mainstay::idempotency::{
     ByMessageId, DoneOnly, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig,
@@ -16,11 +15,7 @@ use mainstay::stack::{CallError, SendWith as _, Stack};
 use mainstay::{Executed, Kind, Outcome, Rejection, StackError as _};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
-use crate::mock::{Refusing, client, stack};
-
-fn opens_at_once() -> BreakerConfig {
-    BreakerConfig::default().consecutive_failures(std::num::NonZeroU32::MIN)
-}
+use crate::mock::{client, opens_at_once, refusing, stack};
 
 /// Returns the error of a call that failed, and that of a call that found the circuit open.
 async fn errors() -> [CallError<io::Error>; 2] {
@@ -57,9 +52,9 @@ async fn rejection_is_found_in_each_kind_of_box() {
 
 #[tokio::test]
 async fn rejection_of_send_with_is_found() {
-    let down = Refusing::new();
+    let down = refusing();
     let stack = stack().breaker(opens_at_once()).build().unwrap();
-    let send = async || client().get(&down.url).send_with(&stack).await.unwrap_err();
+    let send = async || client().get(&down).send_with(&stack).await.unwrap_err();
     send().await;
     let error = BoxError::from(send().await);
     assert_eq!(error.rejection().unwrap().kind(), Kind::CircuitOpen);

@@ -14,7 +14,7 @@ use reqwest::Body;
 use tower::util::MapRequestLayer;
 use tower::{BoxError, ServiceExt, service_fn};
 
-use crate::mock::{Act, Mock, Refusing, client, stack};
+use crate::mock::{Act, Mock, client, opens_at_once, refusing, stack};
 use crate::support::Events;
 
 const LOGIN: &str = "password authentication failed";
@@ -24,10 +24,6 @@ fn exact() -> RetryConfig {
 }
 
 /// The second attempt of the first call finds the circuit open.
-fn opens_at_once() -> BreakerConfig {
-    BreakerConfig::default().consecutive_failures(std::num::NonZeroU32::MIN)
-}
-
 fn lines_of(events: &Events, message: &str) -> Vec<String> {
     let start = format!("message={message} ");
     let lines = events.lines().into_iter();
@@ -81,7 +77,7 @@ async fn deadline_keeps_the_error_of_an_earlier_attempt() {
 
 #[tokio::test]
 async fn post_that_timed_out_has_no_connect_error_in_its_chain() {
-    let (refusing, mock) = (Refusing::new(), Mock::start([Act::Hang]).await);
+    let (down, mock) = (refusing(), Mock::start([Act::Hang]).await);
     let restarted: http::Uri = mock.url.parse().unwrap();
     let moves = MapRequestLayer::new(move |mut request: http::Request<ReplayBody<Body>>| {
         if Attempt::current().unwrap().number() > 1 {
@@ -90,7 +86,7 @@ async fn post_that_timed_out_has_no_connect_error_in_its_chain() {
         request
     });
     let stack = stack().around_attempt(moves).build().unwrap();
-    let call = client().post(&refusing.url).body("order").send_with(&stack);
+    let call = client().post(&down).body("order").send_with(&stack);
     let skip_to_timeout = async {
         while mock.bodies().is_empty() {
             tokio::task::yield_now().await;
@@ -109,8 +105,8 @@ async fn post_that_timed_out_has_no_connect_error_in_its_chain() {
 
 #[tokio::test]
 async fn error_of_reqwest_is_kept_and_logged_without_secrets() {
-    let (events, refusing) = (Events::capture(), Refusing::new());
-    let url = refusing.url.replace("//", "//user:SECRET@") + "SECRET?key=SECRET";
+    let (events, down) = (Events::capture(), refusing());
+    let url = down.replace("//", "//user:SECRET@") + "SECRET?key=SECRET";
     // A closure cannot read errors for the retry layer, as `ByStatus` does.
     let all_fail =
         |_: Result<&http::Response<_>, &Error<BoxError>>| Outcome::Failure(Failure::transient());
@@ -170,11 +166,11 @@ async fn closure_sees_each_retry_and_nothing_else() {
     };
     let quick = exact().base_delay(Duration::from_millis(1));
     let stack = stack().retry(quick).on_retry(watch).build().unwrap();
-    let (mock, refusing) = (
+    let (mock, down) = (
         Mock::start([Act::Status(502), Act::Status(404)]).await,
-        Refusing::new(),
+        refusing(),
     );
-    for url in [&mock.url, &mock.url, &refusing.url] {
+    for url in [&mock.url, &mock.url, &down] {
         drop(client().get(url).send_with(&stack).await);
     }
     let expected = [

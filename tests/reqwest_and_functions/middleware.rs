@@ -12,7 +12,7 @@ use reqwest::multipart::Form;
 use reqwest::{Request, Response};
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Error, Middleware, Next};
 
-use crate::mock::{Act, Mock, Refusing, client, stack};
+use crate::mock::{Act, Mock, client, opens_at_once, refusing, stack};
 
 type Sent<'a> = BoxFuture<'a, Result<Response, Error>>;
 
@@ -67,16 +67,16 @@ async fn later_middleware_sees_each_attempt_with_its_extensions() {
 
 #[tokio::test]
 async fn post_is_retried_only_if_it_was_never_sent() {
-    let (down, seen) = (Refusing::new(), Seen::default());
+    let (down, seen) = (refusing(), Seen::default());
     let client = with(stack().build().unwrap());
-    let post = client.post(&down.url).body("order");
+    let post = client.post(&down).body("order");
     let result = post.with_extension(seen.clone()).send().await;
     assert!(result.outage().is_some());
     assert!(result.unwrap_err().is_connect());
     assert_eq!(seen.bodies().len(), 3);
 
     for status in [303, 307] {
-        let mock = Mock::start([Act::Redirect(status, down.url.clone())]).await;
+        let mock = Mock::start([Act::Redirect(status, down.clone())]).await;
         let result = client.post(&mock.url).body("order").send().await;
         assert!(result.unwrap_err().is_connect());
         assert_eq!(mock.bodies(), ["order"]);
@@ -96,7 +96,7 @@ async fn errors_of_client_and_middleware_are_unchanged() {
     assert_eq!(seen.bodies().len(), 1);
 
     let client = ClientBuilder::new(client()).with(stack).with(fails).build();
-    let error = client.get(&Refusing::new().url).send().await.unwrap_err();
+    let error = client.get(refusing()).send().await.unwrap_err();
     assert!(matches!(error, Error::Middleware(error) if error.is::<io::Error>()));
 }
 
@@ -111,12 +111,17 @@ async fn deadline_in_the_extensions_ends_the_call() {
 
 #[tokio::test]
 async fn dead_host_opens_only_its_own_circuit() {
-    let (down, up) = (Refusing::new(), Mock::start([]).await);
-    let make = |host| Stack::client(host).retry(1).build();
+    let (down, up) = (refusing(), Mock::start([]).await);
+    let make = |host| {
+        Stack::client(host)
+            .retry(1)
+            .breaker(opens_at_once())
+            .build()
+    };
     let client = with(PerKeyLayer::per_host("hosts", make).unwrap());
     let mut open = None;
     for _ in 0..100 {
-        let result = client.get(&down.url).send().await;
+        let result = client.get(&down).send().await;
         if kind(result.as_ref().unwrap_err()) == Some(Kind::CircuitOpen) {
             open = result.outage();
         }

@@ -1,6 +1,7 @@
 //! A server on a local port that follows a script, and the stacks and clients that call it.
 
 use std::collections::VecDeque;
+use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,9 +10,12 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::StatusCode;
+use mainstay::breaker::BreakerConfig;
 use mainstay::retry::RetryConfig;
 use mainstay::stack::{HttpClient, Stack, StackBuilder};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::support::{refusing_address, stop_listening};
 
 /// The server's reaction to one request.
 #[derive(Clone)]
@@ -85,34 +89,21 @@ async fn respond(act: Option<Act>) -> Response {
     }
 }
 
-/// A port that refuses connections. It stays bound, so that no other test gets it.
-pub(crate) struct Refusing {
-    pub(crate) url: String,
-    _socket: TcpSocket,
+/// Returns the URL of a port that refuses connections.
+pub(crate) fn refusing() -> String {
+    format!("http://{}/", refusing_address())
 }
 
-impl Refusing {
-    pub(crate) fn new() -> Self {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        Self {
-            url: format!("http://{}/", socket.local_addr().unwrap()),
-            _socket: socket,
-        }
-    }
-}
-
-/// Accepts one connection, and refuses all later ones. The port stays bound until the process ends,
-/// so that the server of another test cannot get it.
+/// Accepts one connection, and refuses all later ones.
 pub(crate) async fn accept_last(listener: TcpListener) -> TcpStream {
     let (connection, _) = listener.accept().await.unwrap();
-    // The connection holds the port until the new socket has it.
-    drop(listener);
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.set_reuseaddr(true).unwrap();
-    socket.bind(connection.local_addr().unwrap()).unwrap();
-    std::mem::forget(socket);
+    stop_listening(listener.into_std().unwrap());
     connection
+}
+
+/// Windows refuses connections too slowly for the minimum calls of the default breaker.
+pub(crate) fn opens_at_once() -> BreakerConfig {
+    BreakerConfig::default().consecutive_failures(NonZeroU32::MIN)
 }
 
 pub(crate) fn client() -> reqwest::Client {

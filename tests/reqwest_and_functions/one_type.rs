@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 use tower::BoxError;
 use tower::util::{BoxCloneSyncService, MapRequestLayer};
 
-use crate::mock::{Act, Mock, Refusing, client, stack};
+use crate::mock::{Act, Mock, client, refusing, stack};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -116,11 +116,11 @@ async fn later_middleware_is_dropped_at_the_timeout() {
 
 #[tokio::test]
 async fn middleware_sends_a_refused_post_again() {
-    let (refusing, retries) = (Refusing::new(), Arc::new(AtomicU32::new(0)));
+    let (down, retries) = (refusing(), Arc::new(AtomicU32::new(0)));
     let seen = Arc::clone(&retries);
     let stack = stack().on_retry(move |retry| seen.store(retry.attempt(), Relaxed));
     let chain = ClientBuilder::new(client()).with(ClientStack::from(stack.build().unwrap()));
-    let error = chain.build().post(&refusing.url).body("order").send().await;
+    let error = chain.build().post(&down).body("order").send().await;
     assert!(error.unwrap_err().is_connect());
     assert_eq!(retries.load(Relaxed), 3);
 }

@@ -24,7 +24,7 @@ use tower::BoxError;
 use tower::limit::GlobalConcurrencyLimitLayer;
 use tower::util::{MapRequestLayer, MapResultLayer};
 
-use crate::mock::{Act, Mock, Refusing, accept_last, client, stack};
+use crate::mock::{Act, Mock, accept_last, client, opens_at_once, refusing, stack};
 
 /// Returns a stack, and the handle that counts its retries.
 fn counting() -> (Arc<dyn HttpStack>, RetryHandle) {
@@ -100,8 +100,8 @@ async fn post_without_a_key_is_not_retried_after_a_response() {
 }
 
 async fn refused_posts_are_retried() {
-    let down = Refusing::new();
-    for url in [down.url.clone(), down.url.replace("127.0.0.1", "localhost")] {
+    let down = refusing();
+    for url in [down.clone(), down.replace("127.0.0.1", "localhost")] {
         for (with_body, least) in BODIES {
             let (stack, retries) = counting();
             let result = with_body(client().post(&url)).send_with(&stack).await;
@@ -121,10 +121,12 @@ async fn post_that_was_never_sent_is_retried() {
 /// The first server ran the POST. Later rounds find its connection in the pool.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn post_that_was_redirected_to_a_dead_host_is_sent_once() {
-    let (down, client) = (Refusing::new(), client());
+    // Each round takes 2 s on Windows. Six rounds have all pairs of a body and a task.
+    let rounds = if cfg!(windows) { 6 } else { 30 };
+    let (down, client) = (refusing(), client());
     for status in [301, 302, 303, 307, 308] {
-        let mock = Mock::start(vec![Act::Redirect(status, down.url.clone()); 30]).await;
-        for round in 1..=30 {
+        let mock = Mock::start(vec![Act::Redirect(status, down.clone()); rounds]).await;
+        for round in 1..=rounds {
             let (post, stack) = (client.post(&mock.url), counting().0);
             let post = BODIES[round % 2].0(post);
             let call = async move { post.send_with(&stack).await };
@@ -141,11 +143,11 @@ async fn post_that_was_redirected_to_a_dead_host_is_sent_once() {
 /// The docs of `Resend::Rejected` warn of this.
 #[tokio::test]
 async fn resend_rejected_retries_a_post_redirected_to_a_dead_host() {
-    let down = Refusing::new();
+    let down = refusing();
     for (resend, posts) in [(Resend::Auto, 1), (Resend::Rejected, 2)] {
         let stack = stack().retry(RetryConfig::default().attempts(2).resend(resend));
         let stack = stack.build().unwrap();
-        let mock = Mock::start(vec![Act::Redirect(303, down.url.clone()); 2]).await;
+        let mock = Mock::start(vec![Act::Redirect(303, down.clone()); 2]).await;
         let post = BODIES[1].0(client().post(&mock.url));
         assert!(post.send_with(&stack).await.is_err());
         assert_eq!(mock.bodies().len(), posts, "{resend:?}");
@@ -287,12 +289,17 @@ async fn timeouts_of_stack_and_request_stay_in_the_chain() {
 
 #[tokio::test]
 async fn dead_host_opens_only_its_own_circuit() {
-    let (down, up, client) = (Refusing::new(), Mock::start([]).await, client());
-    let make = |host| Stack::client(host).retry(1).build();
+    let (down, up, client) = (refusing(), Mock::start([]).await, client());
+    let make = |host| {
+        Stack::client(host)
+            .retry(1)
+            .breaker(opens_at_once())
+            .build()
+    };
     let hosts = PerKeyLayer::per_host("hosts", make).unwrap();
     let mut is_open = false;
     for _ in 0..100 {
-        let error = client.post(&down.url).send_with(&hosts).await.unwrap_err();
+        let error = client.post(&down).send_with(&hosts).await.unwrap_err();
         assert_eq!(error.outage(), Some(Executed::No));
         is_open |= error.rejection().map(Rejection::kind) == Some(Kind::CircuitOpen);
         client.get(&up.url).send_with(&hosts).await.unwrap();

@@ -83,10 +83,7 @@ fn retries(stack: &StackHandle) -> u64 {
 
 #[tokio::test]
 async fn language_model_sends_again_if_reqwest_cannot_connect() {
-    // The port is bound, but nothing listens.
-    let socket = tokio::net::TcpSocket::new_v4().unwrap();
-    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let url = format!("http://{}/chat", socket.local_addr().unwrap());
+    let url = format!("http://{}/chat", crate::support::refusing_address());
     let transport = ReqwestService::new(reqwest::Client::builder().no_proxy().build().unwrap());
     for (preset, expected) in [(Preset::LanguageModel, 3), (Preset::Critical, 0)] {
         let retry = RetryConfig::default().base_delay(Duration::ZERO);

@@ -1,21 +1,24 @@
 //! Compares the ways into a stack: a middleware of reqwest and `run_if`, each with a tower service.
 
 use std::fmt::Write as _;
+use std::future::ready;
 use std::io;
-use std::sync::{LazyLock, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 
 use bytes::Bytes;
 use futures::FutureExt;
+use hyper_util::client::legacy::connect::HttpConnector;
 use mainstay::deadline::{DeadlineClientConfig, DeadlineClientLayer};
 use mainstay::stack::{CallError, PlainClient, StackLayer};
 use mainstay::{Rejection, Rng};
 use reqwest_middleware::{ClientBuilder, Error, Middleware, Next};
-use tokio::net::TcpSocket;
 use tokio::runtime::Runtime;
+use tower::layer::layer_fn;
 use tower::{BoxError, ServiceExt, service_fn};
 
 use crate::lab::stacks::{LIMIT, RECOMMENDED, Stack};
 use crate::lab::{self, Remote, Request, Response};
+use crate::port::refusing_address;
 use crate::{FEWER_SUCCESSES, named, one_in, table};
 
 /// Starts a stack with the settings and the random numbers of the lab's recommended client.
@@ -85,28 +88,40 @@ struct ClosedPort {
     url: String,
     client: reqwest::Client,
     runtime: Runtime,
-    _socket: TcpSocket,
 }
 
 static CLOSED: LazyLock<ClosedPort> = LazyLock::new(|| {
-    let socket = TcpSocket::new_v4().unwrap();
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let url = format!("http://{}", refusing_address());
+    let runtime = Runtime::new().unwrap();
+    // The client repeats the error of one real attempt, because each takes 2 s on Windows.
+    let attempt = HttpConnector::new().oneshot(url.parse().unwrap());
+    let refused = Arc::new(block_on(&runtime, attempt).unwrap_err());
+    let connect = layer_fn(move |_| {
+        let refused = Arc::clone(&refused);
+        service_fn(move |_| ready(Err(BoxError::from(Arc::clone(&refused)))))
+    });
+    let client = reqwest::Client::builder().no_proxy();
     ClosedPort {
-        url: format!("http://{}", socket.local_addr().unwrap()),
-        client: reqwest::Client::builder().no_proxy().build().unwrap(),
-        runtime: Runtime::new().unwrap(),
-        _socket: socket,
+        url,
+        client: client.connector_layer(connect).build().unwrap(),
+        runtime,
     }
 });
 
 impl ClosedPort {
-    /// Blocks, so that no virtual time passes.
-    fn connect_error(&'static self) -> reqwest::Error {
-        let (done, result) = std::sync::mpsc::channel();
-        let call = async move { done.send(self.client.get(&self.url).send().await) };
-        self.runtime.spawn(call);
-        result.recv().unwrap().unwrap_err()
+    fn connect_error(&self) -> reqwest::Error {
+        block_on(&self.runtime, self.client.get(&self.url).send()).unwrap_err()
     }
+}
+
+/// Runs `work` on another runtime. Blocks, so that no virtual time passes.
+fn block_on<T: Send + 'static>(
+    runtime: &Runtime,
+    work: impl Future<Output = T> + Send + 'static,
+) -> T {
+    let (done, result) = std::sync::mpsc::channel();
+    runtime.spawn(async move { done.send(work.await) });
+    result.recv().unwrap()
 }
 
 /// The error of a function that calls the lab's service.

@@ -21,6 +21,8 @@ mod lab;
 mod limits;
 mod optional;
 mod outages;
+#[path = "../support/port.rs"]
+pub mod port;
 
 use std::fmt::Write as _;
 

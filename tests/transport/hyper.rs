@@ -13,7 +13,7 @@ use mainstay::{Executed, Failure, Outcome, transport};
 use tokio::net::TcpStream;
 
 use crate::fixtures::{Upload, get};
-use crate::server::{frame, serve, serve_http2};
+use crate::server::{frame, serve, serve_http2, wait_for_delivery};
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -125,6 +125,7 @@ async fn cancelled_request_may_have_run() {
         tasks.poll_all().await;
         let _ = poll!(&mut first);
     }
+    wait_for_delivery();
     // The `GOAWAY` has arrived. One of these polls reads it.
     for _ in 0..10 {
         tasks.poll_all().await;

@@ -5,6 +5,8 @@ mod boxed;
 mod fixtures;
 mod hyper;
 mod hyper_util;
+#[path = "../support/port.rs"]
+pub mod port;
 mod reqwest;
 mod server;
 mod tonic;

@@ -7,6 +7,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Duration;
+
+use crate::port::refusing_address;
 
 /// Calls `each` with every connection, in a separate thread.
 pub(crate) fn serve(each: impl Fn(TcpStream) + Send + Sync + 'static) -> String {
@@ -23,14 +26,18 @@ pub(crate) fn serve(each: impl Fn(TcpStream) + Send + Sync + 'static) -> String 
     url
 }
 
-/// Returns the URL of a port that refuses connections. The port stays bound until the process
-/// ends, so that the server of another test cannot get it.
+/// Returns the URL of a port that refuses connections.
 pub(crate) fn refusing() -> String {
-    let socket = tokio::net::TcpSocket::new_v4().unwrap();
-    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let url = format!("http://{}/", socket.local_addr().unwrap());
-    std::mem::forget(socket);
-    url
+    format!("http://{}/", refusing_address())
+}
+
+/// Blocks until the client's socket has what a server has sent. Only Linux delivers it before the
+/// server's system call returns.
+#[expect(clippy::disallowed_methods, reason = "the client's tasks must not run")]
+pub(crate) fn wait_for_delivery() {
+    if !cfg!(target_os = "linux") {
+        thread::sleep(Duration::from_millis(200));
+    }
 }
 
 /// Reads the headers of an HTTP/1 request. Returns `false` at the end of the connection.
@@ -97,6 +104,7 @@ impl ClosingServer {
         }
         self.close.send(()).unwrap();
         self.closed.recv().unwrap();
+        wait_for_delivery();
         tokio::task::yield_now().await;
     }
 }

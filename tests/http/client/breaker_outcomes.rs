@@ -10,7 +10,7 @@ use mainstay::http::{AtBodyEnd, BodyTimeoutConfig, BodyTimeoutLayer, SettledBody
 use mainstay::{Deadline, error};
 use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 
-use super::fixtures::{Server, Then, breaker, counts, hyper, respond, stalling};
+use super::fixtures::{Server, Then, breaker, counts, get, respond, stalling};
 use crate::support::{Body, Broken, Item, SECOND, data, frames, full, trailers};
 
 /// Makes one call through a breaker. Returns the response body and the circuit.
@@ -145,16 +145,16 @@ async fn stall_is_a_failure_but_the_callers_deadline_is_not() {
 #[tokio::test(start_paused = true)]
 async fn interrupted_downloads_open_the_circuit() {
     const CUT: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhel";
-    let server = Server::start(|_| (CUT, Then::Close)).await;
+    let server = Server::new(|_| (CUT, Then::Close));
     let layer = BreakerLayer::http("files", breaker()).unwrap();
     let circuit = layer.handle();
     let client = ServiceBuilder::new()
         .layer(layer.settle(AtBodyEnd))
         .layer(error::layer())
-        .service(hyper());
+        .service(server.client());
     for _ in 0..4 {
         assert_eq!(circuit.state(), State::Closed);
-        let response = client.clone().oneshot(server.get()).await.unwrap();
+        let response = client.clone().oneshot(get()).await.unwrap();
         assert!(response.into_body().collect().await.is_err());
     }
     assert_eq!(circuit.state(), State::Open);

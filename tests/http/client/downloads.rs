@@ -15,7 +15,7 @@ use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Deadline, Executed, Kind, StackError, error};
 use tower::{BoxError, Layer, ServiceBuilder, ServiceExt, service_fn};
 
-use super::fixtures::{Server, Then, breaker, chain, counts, hyper, rejection, respond, stalling};
+use super::fixtures::{Server, Then, breaker, chain, counts, get, rejection, respond, stalling};
 use crate::support::{Body, Broken, SECOND, data, frames, full, trailers};
 
 const WHOLE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\nconnection: close\r\n\r\nhello";
@@ -23,11 +23,10 @@ const CUT: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\nconnection: close\r\n
 
 #[tokio::test(start_paused = true)]
 async fn interrupted_downloads_are_retried_over_http() {
-    let server = Server::start(|number| match number % 3 {
+    let server = Server::new(|number| match number % 3 {
         0 => (CUT, Then::Close),
         _ => (WHOLE, Then::Close),
-    })
-    .await;
+    });
     let retry = RetryLayer::http("files", RetryConfig::default()).unwrap();
     let breaker = BreakerLayer::http("files", breaker()).unwrap();
     let (retries, circuit) = (retry.handle(), breaker.handle());
@@ -37,9 +36,9 @@ async fn interrupted_downloads_are_retried_over_http() {
         .layer(TimeoutLayer::http("files", TimeoutConfig::default()).unwrap())
         .layer(CollectBodyLayer::new("files"))
         .layer(error::layer())
-        .service(hyper());
+        .service(server.client());
     for _ in 0..20 {
-        let response = client.clone().oneshot(server.get()).await.unwrap();
+        let response = client.clone().oneshot(get()).await.unwrap();
         assert_eq!(response.into_body().into_bytes(), "hello");
     }
     assert_eq!(server.requests(), 29);

@@ -1,21 +1,25 @@
-//! Scripted bodies, and a loopback server that disconnects or stalls.
+//! Scripted bodies, and a server that disconnects or stalls.
 
-use std::fmt;
+use std::convert::Infallible;
+use std::future::{Ready, ready};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
-use http::{Request, Response};
+use http::{Request, Response, Uri};
 use http_body_util::{BodyExt, Full, StreamBody};
-use hyper_util::client::legacy::{Client, connect::HttpConnector};
-use hyper_util::rt::TokioExecutor;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use mainstay::breaker::{BreakerConfig, BreakerHandle};
 use mainstay::{Ratio, Rejection, StackError};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tower::BoxError;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf};
+use tower::{BoxError, Service};
 
 use crate::support::{Body, Item, data};
 
@@ -71,37 +75,95 @@ pub(crate) enum Then {
 }
 
 /// An HTTP/1.1 server that sends the result of `respond` for each request. The first request is 1.
+///
+/// Its connections are in memory. A paused clock would advance while a socket has bytes in flight.
+#[derive(Clone)]
 pub(crate) struct Server {
-    pub(crate) uri: String,
+    respond: fn(u32) -> (&'static str, Then),
     requests: Arc<AtomicU32>,
 }
 
 impl Server {
-    pub(crate) async fn start(respond: fn(u32) -> (&'static str, Then)) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let uri = format!("http://{}/", listener.local_addr().unwrap());
-        let requests = Arc::new(AtomicU32::new(0));
-        let counted = Arc::clone(&requests);
-        tokio::spawn(async move {
-            while let Ok((peer, _)) = listener.accept().await {
-                let number = counted.fetch_add(1, Ordering::Relaxed) + 1;
-                tokio::spawn(serve(peer, respond(number)));
-            }
-        });
-        Self { uri, requests }
+    pub(crate) const URI: &str = "http://files/";
+
+    pub(crate) fn new(respond: fn(u32) -> (&'static str, Then)) -> Self {
+        let requests = Arc::default();
+        Self { respond, requests }
+    }
+
+    /// Returns hyper's pooled client, which connects to this server.
+    pub(crate) fn client<B>(&self) -> Client<Self, B>
+    where
+        B: http_body::Body<Data: Send> + Send,
+    {
+        Client::builder(TokioExecutor::new()).build(self.clone())
     }
 
     pub(crate) fn requests(&self) -> u32 {
         self.requests.load(Ordering::Relaxed)
     }
+}
 
-    pub(crate) fn get(&self) -> Request<Full<Bytes>> {
-        Request::get(&self.uri).body(Full::default()).unwrap()
+pub(crate) fn get() -> Request<Full<Bytes>> {
+    Request::get(Server::URI).body(Full::default()).unwrap()
+}
+
+impl Service<Uri> for Server {
+    type Response = TokioIo<Pipe>;
+    type Error = Infallible;
+    type Future = Ready<Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let (near, far) = tokio::io::duplex(64 * 1024);
+        let number = self.requests.fetch_add(1, Ordering::Relaxed) + 1;
+        tokio::spawn(serve(far, (self.respond)(number)));
+        ready(Ok(TokioIo::new(Pipe(near))))
+    }
+}
+
+/// The client's end of a connection. The pool needs the trait `Connection`.
+pub(crate) struct Pipe(DuplexStream);
+
+impl Connection for Pipe {
+    fn connected(&self) -> Connected {
+        Connected::new()
+    }
+}
+
+impl AsyncRead for Pipe {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Pipe {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
     }
 }
 
 /// Serves one request per connection.
-async fn serve(mut peer: TcpStream, (bytes, then): (&'static str, Then)) {
+async fn serve(mut peer: DuplexStream, (bytes, then): (&'static str, Then)) {
     let mut request = [0; 4096];
     loop {
         let read = peer.read(&mut request).await.unwrap_or(0);
@@ -118,14 +180,6 @@ async fn serve(mut peer: TcpStream, (bytes, then): (&'static str, Then)) {
     if let Then::Stall = then {
         let _hung_up = peer.read(&mut request).await;
     }
-}
-
-pub(crate) fn hyper<B>() -> Client<HttpConnector, B>
-where
-    B: http_body::Body + Send,
-    B::Data: Send,
-{
-    Client::builder(TokioExecutor::new()).build_http()
 }
 
 /// Returns a response with a body from `make`.

@@ -1,4 +1,4 @@
-//! Stalled response bodies, with the recommended client over loopback.
+//! Stalled response bodies, with the recommended client over HTTP.
 //!
 //! The paused clock advances whenever all tasks wait.
 
@@ -17,7 +17,7 @@ use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Deadline, Error, Kind, Rejection, error};
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt};
 
-use super::fixtures::{Server, Then, hyper, rejection};
+use super::fixtures::{Server, Then, get, rejection};
 use crate::support::SECOND;
 
 /// The response headers, and 2 of 10 bytes of the body.
@@ -27,12 +27,15 @@ const BUSY: &str =
 
 type TimedResponse = Response<TimedBody<hyper::body::Incoming>>;
 
-fn client() -> impl Service<
+fn client(
+    server: &Server,
+) -> impl Service<
     Request<Full<Bytes>>,
     Response = TimedResponse,
     Error = Error<hyper_util::client::legacy::Error>,
     Future: Send,
-> + Clone {
+> + Clone
++ use<> {
     let idle = BodyTimeoutConfig::default().idle(5 * SECOND);
     ServiceBuilder::new()
         .layer(BulkheadLayer::http("files", BulkheadConfig::default()).unwrap())
@@ -41,7 +44,7 @@ fn client() -> impl Service<
         .layer(BodyTimeoutLayer::new("files", idle).unwrap())
         .layer(TimeoutLayer::http("files", TimeoutConfig::default()).unwrap())
         .layer(error::layer())
-        .service(hyper())
+        .service(server.client())
 }
 
 /// Reads the body. Returns the rejection that ended it, and the complete message.
@@ -59,8 +62,8 @@ fn assert_contains(message: &str, parts: [&str; 3]) {
 
 #[tokio::test(start_paused = true)]
 async fn idle_limit_ends_a_stalled_body_and_reports_its_duration() {
-    let server = Server::start(|_| (BEGUN, Then::Stall)).await;
-    let response = client().oneshot(server.get()).await.unwrap();
+    let server = Server::new(|_| (BEGUN, Then::Stall));
+    let response = client(&server).oneshot(get()).await.unwrap();
     let (rejection, message) = ended(response).await;
     assert_eq!(rejection.kind(), Kind::Timeout);
     let (limit, elapsed) = rejection.limit_and_elapsed().unwrap();
@@ -73,10 +76,10 @@ async fn idle_limit_ends_a_stalled_body_and_reports_its_duration() {
 
 #[tokio::test(start_paused = true)]
 async fn deadline_of_the_request_ends_a_stalled_body() {
-    let server = Server::start(|_| (BEGUN, Then::Stall)).await;
-    let mut request = server.get();
+    let server = Server::new(|_| (BEGUN, Then::Stall));
+    let mut request = get();
     Deadline::within(SECOND).attach(request.extensions_mut());
-    let response = client().oneshot(request).await.unwrap();
+    let response = client(&server).oneshot(request).await.unwrap();
     let (rejection, message) = ended(response).await;
     assert_eq!(rejection.kind(), Kind::DeadlineExceeded);
     let passed = "files: the deadline passed before the end of the body";
@@ -85,8 +88,8 @@ async fn deadline_of_the_request_ends_a_stalled_body() {
 
 #[tokio::test(start_paused = true)]
 async fn deadline_of_a_scope_ends_a_body_read_after_the_scope() {
-    let server = Server::start(|_| (BEGUN, Then::Stall)).await;
-    let call = client().oneshot(server.get());
+    let server = Server::new(|_| (BEGUN, Then::Stall));
+    let call = client(&server).oneshot(get());
     let response = Deadline::within(SECOND).scope(call).await.unwrap();
     assert_eq!(Deadline::current(), None);
     let (rejection, _) = ended(response).await;
@@ -97,13 +100,12 @@ async fn deadline_of_a_scope_ends_a_body_read_after_the_scope() {
 /// scope.
 #[tokio::test(start_paused = true)]
 async fn deadline_of_a_scope_applies_to_the_body_of_a_retry() {
-    let server = Server::start(|number| match number {
+    let server = Server::new(|number| match number {
         1 => (BUSY, Then::Close),
         _ => (BEGUN, Then::Stall),
-    })
-    .await;
-    let mut client = client();
-    let request = server.get();
+    });
+    let mut client = client(&server);
+    let request = get();
     client.ready().await.unwrap();
     let mut request = Some(request);
     let call = poll_fn(|_| Poll::Ready(client.call(request.take().unwrap())));
@@ -116,8 +118,8 @@ async fn deadline_of_a_scope_applies_to_the_body_of_a_retry() {
 #[tokio::test(start_paused = true)]
 async fn body_without_a_first_frame_is_ended() {
     const HEAD: &str = "HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\n";
-    let server = Server::start(|_| (HEAD, Then::Stall)).await;
-    let response = client().oneshot(server.get()).await.unwrap();
+    let server = Server::new(|_| (HEAD, Then::Stall));
+    let response = client(&server).oneshot(get()).await.unwrap();
     let (rejection, message) = ended(response).await;
     assert_eq!(
         rejection.limit_and_elapsed().unwrap().0,

@@ -13,7 +13,7 @@ use mainstay::{Deadline, Executed, Kind, Rejection, error};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 
-use super::fixtures::{Server, Then, breaker, counts, hyper, paced, rejection, stalling};
+use super::fixtures::{Server, Then, breaker, counts, paced, rejection, stalling};
 use crate::support::{Body, SECOND, data, frames, full};
 
 /// The limit of an attempt, and the idle limit of an upload.
@@ -180,11 +180,11 @@ fn idle_time_of_zero_is_rejected() {
     assert!(layer().while_uploading(Duration::MAX).is_ok());
 }
 
-/// Sends 20 uploads over loopback. Each takes longer than the limit.
+/// Sends 20 uploads over HTTP. Each takes longer than the limit.
 #[tokio::test(start_paused = true)]
 async fn long_uploads_leave_the_circuit_closed() {
     const DONE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
-    let server = Server::start(|_| (DONE, Then::AfterUpload)).await;
+    let server = Server::new(|_| (DONE, Then::AfterUpload));
     let layer = BreakerLayer::http("files", BreakerConfig::default()).unwrap();
     let circuit = layer.handle();
     let limit = TimeoutConfig::default().limit(LIMIT);
@@ -193,9 +193,9 @@ async fn long_uploads_leave_the_circuit_closed() {
         .layer(layer)
         .layer(timeout.while_uploading(IDLE).unwrap())
         .layer(error::layer())
-        .service(hyper());
+        .service(server.client());
     for _ in 0..20 {
-        let request = Request::put(&server.uri).body(paced(10, SECOND)).unwrap();
+        let request = Request::put(Server::URI).body(paced(10, SECOND)).unwrap();
         let response = client.clone().oneshot(request).await.unwrap();
         assert_eq!(response.status(), 200);
     }
