@@ -16,7 +16,9 @@ async fn run_allocates_the_retry_state_and_two_futures() {
         assert_eq!(result.unwrap().unwrap(), 7);
     };
     call();
-    assert_eq!(measure(call).count_total, 3);
+    // On macOS, the mutex of the call allocates too.
+    let mutex = u64::from(cfg!(target_os = "macos"));
+    assert_eq!(measure(call).count_total, 3 + mutex);
 }
 
 #[tokio::test(start_paused = true)]
@@ -32,5 +34,7 @@ async fn key_takes_at_most_8_kb() {
         }
     });
     assert_eq!(keys.handle().keys().len(), 500);
-    assert!(held.bytes_current / 500 <= 8000, "{held:?}");
+    // On macOS, each mutex takes another 72 bytes.
+    let mutexes = if cfg!(target_os = "macos") { 1000 } else { 0 };
+    assert!(held.bytes_current / 500 <= 8000 + mutexes, "{held:?}");
 }

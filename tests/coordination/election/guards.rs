@@ -171,6 +171,10 @@ async fn validity_checks_do_not_allocate() {
     };
     assert_eq!(measure(looks).count_total, 0);
     let ready = || assert!(term.run(async {}).now_or_never().unwrap().is_ok());
+    if cfg!(target_os = "macos") {
+        // There, the first use of a mutex allocates.
+        ready();
+    }
     assert_eq!(
         measure(ready).count_total,
         0,
