@@ -209,6 +209,21 @@ fn passes_as_another_user(name: &str) -> bool {
 }
 
 #[tokio::test]
+async fn relative_folder_works_below_a_private_folder() {
+    let name = "folder::relative_folder_works_below_a_private_folder";
+    if passes_in_own_process(name) || passes_as_another_user(name) {
+        return;
+    }
+    let private = Folder::new();
+    fs::create_dir(private.0.join("app")).unwrap();
+    std::env::set_current_dir(private.0.join("app")).unwrap();
+    set_mode(&private.0, 0o000);
+    let mut lease = FolderLease::new("invoices", "locks").unwrap();
+    lease.acquire(None).await.unwrap();
+    set_mode(&private.0, 0o700);
+}
+
+#[tokio::test]
 async fn missing_permission_fails_at_once() {
     if passes_as_another_user("folder::missing_permission_fails_at_once") {
         return;

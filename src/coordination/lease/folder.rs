@@ -86,7 +86,8 @@ enum LockError {
 
 impl FolderLease {
     /// Creates the lease `name` in `folder`. Creates the folder, and a folder `name` in it, if they
-    /// do not exist. A relative `folder` is resolved now, from the working directory.
+    /// do not exist. A relative `folder` is resolved now, unless the process has no permission to
+    /// use the working directory's absolute path.
     ///
     /// # Errors
     /// Returns an error if `name` is not a valid file name, or if the process cannot write the
@@ -94,22 +95,20 @@ impl FolderLease {
     /// [supported file system](#where-it-holds), and its token file must be intact.
     pub fn new(name: impl Into<Name>, folder: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let name = file_name(name.into())?;
-        let given = folder.as_ref().join(&*name);
+        let path = access::anchor(folder.as_ref()).join(&*name);
         let unusable = |error: &dyn std::fmt::Display| {
             let allowed = "a folder on a local disk that the process can write to";
             ConfigError::new(
                 "folder",
-                format_args!("{} ({error})", given.display()),
+                format_args!("{} ({error})", path.display()),
                 allowed,
             )
         };
         if !cfg!(unix) {
             let problem = "file locks are not supported on this system";
-            let found = format_args!("{} ({problem})", given.display());
+            let found = format_args!("{} ({problem})", path.display());
             return Err(ConfigError::new("folder", found, "a folder on Unix"));
         }
-        // The process may change its working directory later, and would then lock another folder.
-        let path = std::path::absolute(&given).map_err(|error| unusable(&error))?;
         let open = || {
             fs::create_dir_all(&path)?;
             FileTokenStore::check_permissions(&path.join(TOKEN_FILE))?;

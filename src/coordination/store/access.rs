@@ -9,14 +9,22 @@ use super::StoreError;
 /// The number of links that Linux follows (`path_resolution(7)`).
 const MAX_LINKS: usize = 40;
 
-/// Follows symbolic links at the end of the path. The file need not exist. The result is absolute,
-/// because the process may change its working directory while a store is open.
+/// Makes a path absolute, because the process may change its working directory later.
+///
+/// The path stays relative if the working directory has no usable path, as below a private folder
+/// of another user. Only the relative path works there.
+pub(in crate::coordination) fn anchor(path: &Path) -> PathBuf {
+    let start = std::env::current_dir().ok().filter(|start| start.exists());
+    start.unwrap_or_default().join(path)
+}
+
+/// Follows symbolic links at the end of the path. The file need not exist.
 ///
 /// The lock file and the new file are created next to the result, and the rename replaces it.
 /// Renaming onto a link would replace the link. A lock next to the link would be invisible to a
 /// process that opens the file directly.
 pub(super) fn resolve_links(path: &Path) -> io::Result<PathBuf> {
-    let mut path = std::path::absolute(path)?;
+    let mut path = anchor(path);
     for _ in 0..MAX_LINKS {
         // An error means that this is not a link, or that it does not exist.
         let Ok(next) = fs::read_link(&path) else {
