@@ -137,6 +137,23 @@ async fn predicate_gets_a_boxed_error_but_no_rejection() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn predicate_gets_no_rejection_that_tower_has_boxed() {
+    let is_busy = |error: &BoxError| match error.downcast_ref().unwrap() {
+        Error::<DbError>::Inner(error) => *error == DbError::Busy,
+        rejected => panic!("the predicate got {rejected}"),
+    };
+    let (retry, _, timeout) = layers();
+    let boxing = tower::timeout::TimeoutLayer::new(60 * SECOND);
+    let (db, attempts) = db(|error| error);
+    let layers = (retry.retry_if(is_busy), boxing, timeout);
+    let db = (layers, mainstay::error::layer()).layer(db);
+    for (query, expected) in [(Query::NotFound, 1), (Query::Busy, 3), (Query::Hangs, 3)] {
+        db.clone().oneshot(query).await.unwrap_err();
+        assert_eq!(attempts.swap(0, Relaxed), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn predicate_gets_an_own_stack_error_but_no_rejection() {
     fn is_busy(error: &AppError) -> bool {
         match error {
