@@ -324,6 +324,7 @@ pub mod caching {}
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
     doc = "[batching.md]: crate::guide::batching",
+    doc = "[decisions/breaker.md]: crate::guide::elsewhere#docs-decisions-breaker-md",
     doc = "[decisions/coordination.md]: crate::guide::elsewhere#docs-decisions-coordination-md",
     cfg_attr(
         docsrs,

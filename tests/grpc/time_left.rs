@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::deadline::{DeadlineClientConfig, DeadlineServerConfig, DeadlineServerLayer, Format};
 use mainstay::grpc::{self, IdempotentMethods};
@@ -124,6 +125,23 @@ async fn call_that_waited_in_a_queue_sends_the_time_left() {
     };
     let (first, ()) = tokio::join!(call(&channel), second);
     assert_eq!(first.unwrap_err().code(), Code::Unavailable);
+}
+
+/// One permit serves 25 calls in 10 s, and 50 calls arrive.
+#[tokio::test(start_paused = true)]
+async fn overloaded_queue_needs_a_wait_below_the_limit() {
+    for (max_wait, expected) in [(LIMIT, 0..15), (SECOND, 25..30)] {
+        let (channel, _) = serve(|_| (400 * MS, Code::Ok));
+        let config = BulkheadConfig::default().concurrency(1).queue(100);
+        let bulkhead = BulkheadLayer::grpc("kit", config.max_wait(max_wait)).unwrap();
+        let channel = &TonicChannel::new(grpc::channel(bulkhead).layer(channel));
+        let calls = (0..50).map(async |nth| {
+            sleep(nth * 200 * MS).await;
+            call(channel).await
+        });
+        let successes = join_all(calls).await.iter().flatten().count();
+        assert!(expected.contains(&successes), "{max_wait:?}: {successes}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
