@@ -314,9 +314,11 @@ step_benches() {
     done
 }
 
-# The published libraries of the workspace, for macOS and Windows. `cargo check` does not link, so it needs only the two
-# standard libraries. MAINSTAY_TOOLCHAIN may name the folder of a toolchain that has both, in place of rustup's.
+# The published libraries of the workspace, and the main crate's tests and examples, for macOS and Windows. `cargo check`
+# does not link, so it needs only the two standard libraries. MAINSTAY_TOOLCHAIN may name the folder of a toolchain that
+# has both, in place of rustup's.
 step_platforms() {
+    local platform ring flags=(--locked --all-features --keep-going --color never)
     local platforms=(aarch64-apple-darwin x86_64-pc-windows-msvc)
     need_protoc
     if [ -n "${MAINSTAY_TOOLCHAIN:-}" ]; then
@@ -324,9 +326,16 @@ step_platforms() {
     else
         rustup target add "${platforms[@]}"
     fi
-    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/platforms \
-        cargo check --locked --lib --all-features --color never "${platforms[@]/#/--target=}" \
-        --package=mainstay{,-etcd,-opentelemetry,-postgres,-redis,-replication,-saga} 2>&1 | tee "$scratch/platforms.txt"
+    # The build script of ring needs each system's C compiler. Cargo skips it if its `links` name has a setting.
+    ring=$(cargo pkgid ring | sed 's/.*@//; y/./_/')
+    for platform in "${platforms[@]}"; do
+        flags+=(--target "$platform" --config "target.$platform.ring_core_${ring}_.rustc-link-lib=[]")
+    done
+    export CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/platforms
+    {
+        cargo check "${flags[@]}" --tests --examples
+        cargo check "${flags[@]}" --lib --package=mainstay{,-etcd,-opentelemetry,-postgres,-redis,-replication,-saga}
+    } 2>&1 | tee "$scratch/platforms.txt"
     if grep -qE '^warning: .* generated [0-9]+ warning' "$scratch/platforms.txt"; then
         echo 'there are warnings; code that only Linux uses needs a cfg'
         return 1

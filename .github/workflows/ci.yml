@@ -46,6 +46,23 @@ jobs:
       - run: .ci/run loom
       - run: .ci/run keys
 
+  # The README's test command, in a checkout with the system's default settings of git.
+  other-systems:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-15, windows-2025]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+        with:
+          cache: other-systems
+      - run: cargo test --locked --no-fail-fast
+
   stores:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
@@ -122,7 +139,7 @@ jobs:
   # The one check that a branch has to wait for, whatever jobs there are.
   required:
     if: always()
-    needs: [lint, test, stores, examples, compatibility, msrv, deny]
+    needs: [lint, test, other-systems, stores, examples, compatibility, msrv, deny]
     runs-on: ubuntu-24.04
     steps:
       - name: Every job succeeded
