@@ -12,6 +12,7 @@ use tower::util::BoxCloneService;
 use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 
 use crate::chart::{self, Panel, Series};
+use crate::page::PageTable;
 use crate::sim::{self, Done};
 use crate::stat::Stat;
 use crate::table::Table;
@@ -25,17 +26,13 @@ const HOPS: [u32; 5] = [1, 2, 3, 4, 5];
 /// A name, whether each layer has a budget, and the setting for nested retries.
 const VARIANTS: [(&str, bool, Nested); 4] = [
     ("3 attempts at each hop", false, Nested::Retry),
+    ("a budget at each hop (default: 20 %)", true, Nested::Retry),
     (
-        "with a budget at each hop (default: 20 %)",
-        true,
-        Nested::Retry,
-    ),
-    (
-        "with the guard against nested retries",
+        "only the outermost layer retries",
         false,
         Nested::PassThrough,
     ),
-    ("with both (default)", true, Nested::PassThrough),
+    ("both (default)", true, Nested::PassThrough),
 ];
 
 type Hop = BoxCloneService<(), (), BoxError>;
@@ -110,6 +107,19 @@ fn runs(count: u32, variant: (bool, Nested), failing: f64) -> (Option<Stat>, Opt
     )
 }
 
+fn summary(depth: &Table, share: &Table) -> PageTable {
+    let mut summary = PageTable::new(
+        "Retries | Requests for each call if all fail: 1 hop | 3 hops | 5 hops \
+         | Successes if 30 % fail: 3 hops (%)",
+    );
+    for (name, ..) in VARIANTS {
+        let requests = [1.0, 3.0, 5.0].map(|hops| depth.cell(name, hops, "requests_per_call", 2));
+        let successes = share.cell(name, 30.0, "success_percent", 1);
+        summary.row(name, requests.into_iter().chain([successes]));
+    }
+    summary
+}
+
 pub fn draw(folder: &Path) -> Done {
     let mut depth = Table::new("hops", SEEDS);
     let mut share = Table::new("failing_percent", SEEDS);
@@ -127,7 +137,7 @@ pub fn draw(folder: &Path) -> Done {
             let (requests, answered) = runs(3, (budget, nested), f64::from(tenth) / 10.0);
             let x = f64::from(tenth * 10);
             share.row(name, x, "requests_per_call", requests);
-            share.row(name, x, "answered_percent", answered);
+            share.row(name, x, "success_percent", answered);
             points.push((x, requests));
             answers.push((x, answered));
         }
@@ -136,6 +146,7 @@ pub fn draw(folder: &Path) -> Done {
     }
     depth.write(folder, "amplification-hops")?;
     share.write(folder, "amplification-share")?;
+    summary(&depth, &share).write(folder, "amplification")?;
     let panel = |title, x, y, y_range, logarithmic, series| Panel {
         title,
         x,
@@ -168,9 +179,9 @@ pub fn draw(folder: &Path) -> Done {
             wide,
         ),
         panel(
-            "Three hops, answers",
+            "Three hops, successes",
             failing,
-            "calls answered (%)",
+            "successful calls (%)",
             0.0..100.0,
             false,
             good,

@@ -16,6 +16,7 @@ use tower::util::BoxCloneService;
 use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 
 use crate::chart::{self, Panel, Series};
+use crate::page::PageTable;
 use crate::sim::{self, Done};
 use crate::stat::Stat;
 use crate::table::Table;
@@ -45,12 +46,12 @@ const VARIANTS: [Variant; 4] = [
         propagates: false,
     },
     Variant {
-        name: "1 attempt a hop; deadlines passed on",
+        name: "1 attempt a hop; deadlines are propagated",
         attempts: 1,
         propagates: true,
     },
     Variant {
-        name: "2 attempts a hop; deadlines passed on",
+        name: "2 attempts a hop; deadlines are propagated",
         attempts: 2,
         propagates: true,
     },
@@ -197,6 +198,22 @@ async fn calls(variant: Variant, mean: Duration, seed: u64) -> (f64, f64, f64) {
     (all, late, 100.0 * answered / count)
 }
 
+fn summary(table: &Table) -> PageTable {
+    let mut summary = PageTable::new(
+        "Clients | 500 ms a hop: work for each call (s) | Wasted part (s) \
+         | 200 ms a hop: successes (%)",
+    );
+    for Variant { name, .. } in VARIANTS {
+        let cells = [
+            table.cell(name, 500.0, "work_s_per_call", 2),
+            table.cell(name, 500.0, "wasted_s_per_call", 2),
+            table.cell(name, 200.0, "success_percent", 1),
+        ];
+        summary.row(name, cells);
+    }
+    summary
+}
+
 pub fn draw(folder: &Path) -> Done {
     let mut table = Table::new("work_ms_a_hop", SEEDS);
     let (mut wasted, mut good) = (Vec::new(), Vec::new());
@@ -215,7 +232,7 @@ pub fn draw(folder: &Path) -> Done {
             table.row(variant.name, x, "work_s_per_call", all);
             table.row(variant.name, x, "wasted_s_per_call", waste);
             table.row(variant.name, x, "wasted_percent", share);
-            table.row(variant.name, x, "answered_percent", answered);
+            table.row(variant.name, x, "success_percent", answered);
             late.push((x, waste));
             answers.push((x, answered));
         }
@@ -223,6 +240,7 @@ pub fn draw(folder: &Path) -> Done {
         good.push(Series::new(variant.name, answers));
     }
     table.write(folder, "cascade")?;
+    summary(&table).write(folder, "cascade")?;
     let panel = |title, y, y_range, series| Panel {
         title,
         x: "mean work at each hop (ms)",
@@ -243,8 +261,8 @@ pub fn draw(folder: &Path) -> Done {
             wasted,
         ),
         panel(
-            "Calls answered within 1 s",
-            "calls answered (%)",
+            "Calls that succeed within 1 s",
+            "successful calls (%)",
             0.0..100.0,
             good,
         ),

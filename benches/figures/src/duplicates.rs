@@ -16,6 +16,7 @@ use tower::util::BoxCloneService;
 use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 
 use crate::chart::{self, Panel, Series};
+use crate::page::PageTable;
 use crate::sim::{self, Done};
 use crate::stat::Stat;
 use crate::table::Table;
@@ -165,6 +166,22 @@ async fn orders(attempts: u32, keys: Keys, loss: f64, seed: u64) -> (f64, f64, f
     )
 }
 
+fn summary(table: &Table) -> PageTable {
+    let mut summary = PageTable::new(
+        "1000 orders, 10 % of the messages lost | Surplus effects | Orders with an unknown outcome \
+         | Orders without an effect",
+    );
+    let measures = [
+        "surplus_effects_per_1000",
+        "unknown_to_client_per_1000",
+        "without_effect_per_1000",
+    ];
+    for (name, ..) in VARIANTS {
+        summary.row(name, measures.map(|it| table.cell(name, 10.0, it, 0)));
+    }
+    summary
+}
+
 pub fn draw(folder: &Path) -> Done {
     let mut table = Table::new("loss_percent", SEEDS);
     let (mut twice, mut lost) = (Vec::new(), Vec::new());
@@ -188,6 +205,7 @@ pub fn draw(folder: &Path) -> Done {
         lost.push(Series::new(name, unknown));
     }
     table.write(folder, "duplicates")?;
+    summary(&table).write(folder, "duplicates")?;
     let panel = |title, y, y_range, series| Panel {
         title,
         x: "messages lost, each way (%)",
@@ -202,7 +220,7 @@ pub fn draw(folder: &Path) -> Done {
     };
     let panels = [
         panel(
-            "Repeated effects",
+            "Duplicate effects",
             "surplus effects per 1000 orders",
             0.0..500.0,
             twice,

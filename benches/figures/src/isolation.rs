@@ -12,6 +12,7 @@ use tower::util::BoxCloneService;
 use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 
 use crate::chart::{self, Panel, Series};
+use crate::page::PageTable;
 use crate::sim::{self, Done};
 use crate::stat::{Stat, percentile};
 use crate::table::Table;
@@ -131,6 +132,21 @@ fn between(calls: &[Call], from: f64, to: f64) -> (Vec<f64>, f64) {
     (took, share)
 }
 
+fn page_table(summary: &Table) -> PageTable {
+    let mut table = PageTable::new(
+        "Calls to B | p99 while A works (ms) | p99 while A hangs (ms) | Successes while A hangs (%)",
+    );
+    for Variant { name, .. } in VARIANTS {
+        let cells = [
+            summary.cell(name, 0.0, "p99_ms", 0),
+            summary.cell(name, HANGS, "p99_ms", 0),
+            summary.cell(name, HANGS, "success_percent", 1),
+        ];
+        table.row(name, cells);
+    }
+    table
+}
+
 pub fn draw(folder: &Path) -> Done {
     let mut table = Table::new("second", SEEDS);
     let mut summary = Table::new("from_second", SEEDS);
@@ -147,7 +163,7 @@ pub fn draw(folder: &Path) -> Done {
             let p99 = Stat::of(runs.iter().map(tail));
             let share = Stat::of(runs.iter().map(|run| of(run).1));
             table.row(variant.name, from, "p99_ms", p99);
-            table.row(variant.name, from, "answered_percent", share);
+            table.row(variant.name, from, "success_percent", share);
             slow.push((from + 0.5, p99));
             good.push((from + 0.5, share));
         }
@@ -158,13 +174,14 @@ pub fn draw(folder: &Path) -> Done {
                 summary.row(variant.name, from, measure, Stat::of(runs.iter().map(at)));
             }
             let share = Stat::of(runs.iter().map(|run| of(run).1));
-            summary.row(variant.name, from, "answered_percent", share);
+            summary.row(variant.name, from, "success_percent", share);
         }
         latency.push(Series::new(variant.name, slow));
         answered.push(Series::new(variant.name, good));
     }
     table.write(folder, "isolation-course")?;
     summary.write(folder, "isolation")?;
+    page_table(&summary).write(folder, "isolation")?;
     let panel = |title, y, y_range, logarithmic, series| Panel {
         title,
         x: "time (s); A hangs in the shaded time",
@@ -186,8 +203,8 @@ pub fn draw(folder: &Path) -> Done {
             latency,
         ),
         panel(
-            "Answers of B",
-            "calls of B answered (%)",
+            "Successes of B",
+            "successful calls to B (%)",
             0.0..105.0,
             false,
             answered,

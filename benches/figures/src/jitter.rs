@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 
 use crate::chart::{self, Panel, Series};
+use crate::page::PageTable;
 use crate::sim::{self, Done};
 use crate::stat::Stat;
 use crate::table::Table;
@@ -25,7 +26,7 @@ const MS: Duration = Duration::from_secs(1);
 
 /// A name, a jitter, and the base. The published exponent begins at 1, ours at 0.
 const KINDS: [(&str, Jitter, u32); 5] = [
-    ("no back-off", Jitter::None, 0),
+    ("no backoff", Jitter::None, 0),
     ("capped exponential, no jitter", Jitter::None, 10),
     ("equal jitter", Jitter::Equal, 10),
     ("full jitter (default)", Jitter::Full, 10),
@@ -95,6 +96,15 @@ async fn contend(clients: u32, (jitter, base): (Jitter, u32), seed: u64) -> (f64
     )
 }
 
+fn summary(table: &Table) -> PageTable {
+    let mut summary = PageTable::new("100 clients | Writes | Time until all have written (ms)");
+    for (name, ..) in KINDS {
+        let cell = |measure| table.cell(name, 100.0, measure, 0);
+        summary.row(name, ["calls", "completion_ms"].map(cell));
+    }
+    summary
+}
+
 pub fn draw(folder: &Path) -> Done {
     let clients: Vec<u32> = (1..=20).map(|tens| tens * 10).collect();
     let mut table = Table::new("clients", SEEDS);
@@ -122,6 +132,7 @@ pub fn draw(folder: &Path) -> Done {
         times.push(Series::new(name, time));
     }
     table.write(folder, "jitter")?;
+    summary(&table).write(folder, "jitter")?;
     let panel = |title, y, y_range, logarithmic, series| Panel {
         title,
         x: "contending clients",
@@ -136,14 +147,14 @@ pub fn draw(folder: &Path) -> Done {
     };
     let panels = [
         panel(
-            "Work: writes until all have won",
+            "Writes until all clients have written",
             "write calls",
             0.0..10_000.0,
             false,
             calls,
         ),
         panel(
-            "Time until all have won",
+            "Time until all clients have written",
             "completion time (ms)",
             100.0..200_000.0,
             true,

@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::chart::{self, Panel, Series};
 use crate::cluster::{Cluster, DELAY, MS, Setting};
+use crate::page::PageTable;
 use crate::sim::{self, Done};
 use crate::stat::{self, Stat};
 use crate::table::Table;
@@ -19,20 +20,17 @@ const TTLS: [u32; 6] = [1, 2, 4, 8, 15, 30];
 /// A name, the divisor of the ttl that gives the margin, and the drift.
 type Variant = (&'static str, u32, f64);
 
-const VARIANTS: [Variant; 2] = [
-    ("margin 1/10, drift 1 %", 10, 0.01),
-    ("margin 1/3, drift 10 %", 3, 0.1),
-];
+const VARIANTS: [Variant; 2] = [("narrow", 10, 0.01), ("wide", 3, 0.1)];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Event {
-    Dies,
+    Crashes,
     CutOff,
     Resigns,
 }
 
 const EVENTS: [(&str, Event); 3] = [
-    ("dies", Event::Dies),
+    ("crashes", Event::Crashes),
     ("is cut off", Event::CutOff),
     ("resigns", Event::Resigns),
 ];
@@ -67,7 +65,7 @@ async fn failover(setting: Setting, event: Event, seed: u64) -> Seen {
     let term = old.guard.term().clone();
     let ends = cluster.true_duration(node, term.remaining() + setting.margin);
     let work = match event {
-        Event::Dies => {
+        Event::Crashes => {
             cluster.kill(old);
             tokio::spawn(async { (0.0, None) })
         }
@@ -99,7 +97,7 @@ async fn failover(setting: Setting, event: Event, seed: u64) -> Seen {
     );
     let (stopped, _guard) = work.await.expect("no panic");
     let released = match event {
-        Event::Dies => model(ends),
+        Event::Crashes => model(ends),
         Event::CutOff => stopped + model(cluster.true_duration(node, setting.margin)),
         Event::Resigns => 0.0,
     };
@@ -128,7 +126,7 @@ fn bounds(setting: &Setting, event: Event) -> [f64; 3] {
     let lapsed = (timing.held() + setting.ttl / 10).div_f64(slowest);
     let stopped = (setting.ttl - setting.margin).div_f64(slowest);
     match event {
-        Event::Dies => [model(lapsed + messages), 0.0, 0.0],
+        Event::Crashes => [model(lapsed + messages), 0.0, 0.0],
         Event::CutOff => {
             let margin = setting.margin.div_f64(1.0 + setting.drift);
             [model(lapsed + messages), model(stopped), model(margin)]
@@ -202,7 +200,7 @@ fn curve(event: Event, (_, part, drift): Variant, nodes: u32, rows: &mut Rows) -
             assert_eq!(above, 0, "the old leader worked beyond its margin");
             curve.stopped.push(stopped);
             let mut vacant: Vec<_> = runs.iter().map(|run| run.next - run.stopped).collect();
-            rows.measure(ttl, "nobody_leads", &vacant);
+            rows.measure(ttl, "no_leader", &vacant);
             vacant.sort_by(f64::total_cmp);
             let [least, half, most] = [0.0, 0.5, 0.95]
                 .map(|share| stat::percentile(&vacant, share).expect("there are runs"));
@@ -210,6 +208,7 @@ fn curve(event: Event, (_, part, drift): Variant, nodes: u32, rows: &mut Rows) -
                 least >= bounds[2],
                 "the time without a leader is shorter than the margin: {least}"
             );
+            rows.percentiles(ttl, "no_leader", half, most);
             curve.vacant.push([least, half, most]);
         }
         curve.bounds.push(bounds);
@@ -230,19 +229,21 @@ impl Rows<'_> {
             .row(&self.series, ttl, &format!("{measure}_s"), stat);
     }
 
+    fn percentiles(&mut self, ttl: f64, measure: &str, median: f64, p95: f64) {
+        self.value(ttl, &format!("{measure}_median_s"), median);
+        self.value(ttl, &format!("{measure}_p95_s"), p95);
+    }
+
     fn figures(&mut self, ttl: f64, measure: &str, figures: [f64; 3], bound: f64, above: usize) {
-        let [median, most, _] = figures;
-        let rows = [
-            ("median_s", median),
-            ("p95_s", most),
-            ("bound_s", bound),
-            ("runs_above_bound", above as f64),
-        ];
-        for (what, value) in rows {
-            let measure = format!("{measure}_{what}");
-            self.table
-                .row(&self.series, ttl, &measure, Stat::of([value]));
-        }
+        let [median, p95, _] = figures;
+        self.percentiles(ttl, measure, median, p95);
+        self.value(ttl, &format!("{measure}_bound_s"), bound);
+        self.value(ttl, &format!("{measure}_runs_above_bound"), above as f64);
+    }
+
+    fn value(&mut self, ttl: f64, measure: &str, value: f64) {
+        self.table
+            .row(&self.series, ttl, measure, Stat::of([value]));
     }
 }
 
@@ -264,7 +265,95 @@ pub fn draw(folder: &Path) -> Done {
         panels.push(panel(event, &curves));
     }
     table.write(folder, "lease")?;
+    at_two_seconds(&table).write(folder, "lease, 2 s")?;
+    at_any_ttl(&table).write(folder, "lease, any ttl")?;
+    by_ttl(&table).write(folder, "lease, each ttl")?;
     chart::write(folder, "lease", &panels)
+}
+
+/// A title on the page, the event and the measure.
+type Time = (&'static str, &'static str, &'static str);
+
+const CRASH: Time = ("from a crash to the next leader", "crashes", "next");
+const STOP: Time = ("until a cut-off leader stops", "is cut off", "old_stopped");
+const VACANCY: Time = (
+    "from that stop to the next leader",
+    "is cut off",
+    "no_leader",
+);
+const RESIGNATION: Time = ("from a resignation to the next leader", "resigns", "next");
+
+const CLUSTERS: [&str; 4] = [
+    "3 nodes; narrow",
+    "5 nodes; narrow",
+    "3 nodes; wide",
+    "5 nodes; wide",
+];
+
+/// Returns one statistic of a time, such as `median_s`. `s` has the mean and the range.
+fn get(table: &Table, (_, event, measure): Time, cluster: &str, ttl: u32, what: &str) -> Stat {
+    let (series, measure) = (format!("{event}; {cluster}"), format!("{measure}_{what}"));
+    let stat = table.get(&series, ttl.into(), &measure);
+    stat.expect("there are runs")
+}
+
+fn at_two_seconds(table: &Table) -> PageTable {
+    let mut page =
+        PageTable::new("Time (ms), ttl of 2 s | Cluster | Median | p95 | Longest | Bound");
+    for time in [CRASH, STOP, RESIGNATION] {
+        for cluster in CLUSTERS {
+            let millis = |what| 1000.0 * get(table, time, cluster, 2, what).high;
+            let cells =
+                ["median_s", "p95_s", "s", "bound_s"].map(|it| format!("{:.0}", millis(it)));
+            page.row(&format!("{} | {cluster}", time.0), cells);
+        }
+    }
+    page
+}
+
+fn at_any_ttl(table: &Table) -> PageTable {
+    let mut page =
+        PageTable::new("Time (ttl), any ttl | Cluster | Shortest | Median | Highest p95 | Longest");
+    for time in [CRASH, VACANCY] {
+        for cluster in CLUSTERS {
+            let over_ttls = |what| {
+                let ends = TTLS.map(|ttl| {
+                    let Stat { low, high, .. } = get(table, time, cluster, ttl, what);
+                    [low, high].map(|seconds| seconds / f64::from(ttl))
+                });
+                Stat::of(ends.concat()).expect("there are runs")
+            };
+            let [all, medians, p95s] = ["s", "median_s", "p95_s"].map(over_ttls);
+            let cells = [
+                format!("{:.2}", all.low),
+                format!("{:.2} to {:.2}", medians.low, medians.high),
+                format!("{:.2}", p95s.high),
+                format!("{:.2}", all.high),
+            ];
+            page.row(&format!("{} | {cluster}", time.0), cells);
+        }
+    }
+    page
+}
+
+fn by_ttl(table: &Table) -> PageTable {
+    let ttls = TTLS.map(|ttl| format!(" | {ttl} s"));
+    let mut page = PageTable::new(&format!("ttl{}", ttls.concat()));
+    let late = TTLS.map(|ttl| {
+        let above = CLUSTERS.map(|it| get(table, CRASH, it, ttl, "runs_above_bound").mean);
+        above.iter().sum::<f64>().to_string()
+    });
+    let runs = SEEDS * CLUSTERS.len() as u64;
+    page.row(&format!("crashes above the bound, of {runs}"), late);
+    for cluster in &CLUSTERS[..2] {
+        let cells = TTLS.map(|ttl| {
+            let millis = |what| 1000.0 * get(table, RESIGNATION, cluster, ttl, what).high;
+            format!("{:.0} ({:.0})", millis("median_s"), millis("s"))
+        });
+        let name = format!("resignation, {cluster}: median (longest) in ms");
+        page.row(&name, cells);
+    }
+    page
 }
 
 const GONE: [&str; 6] = [
@@ -276,12 +365,12 @@ const GONE: [&str; 6] = [
     "5 nodes: all",
 ];
 const CUT_OFF: [&str; 6] = [
-    "3 nodes: until the old one stops, half of the runs",
-    "3 nodes: until the old one stops, 95 %",
-    "3 nodes: until the old one stops, all",
-    "3 nodes: then nobody leads, least",
-    "3 nodes: then nobody leads, half of the runs",
-    "3 nodes: then nobody leads, 95 %",
+    "3 nodes: until the old leader stops, half of the runs",
+    "3 nodes: until the old leader stops, 95 %",
+    "3 nodes: until the old leader stops, all",
+    "3 nodes: then no leader, shortest",
+    "3 nodes: then no leader, half of the runs",
+    "3 nodes: then no leader, 95 %",
 ];
 
 /// Converts values to the unit of the panel.
@@ -290,7 +379,7 @@ fn points(event: Event, values: impl Iterator<Item = f64>) -> impl Iterator<Item
         let ttl = f64::from(ttl);
         match event {
             Event::Resigns => (ttl, 1000.0 * value),
-            Event::Dies | Event::CutOff => (ttl, value / ttl),
+            Event::Crashes | Event::CutOff => (ttl, value / ttl),
         }
     })
 }
@@ -309,7 +398,7 @@ fn lines(event: Event, names: [&'static str; 6], of: &[&[[f64; 3]]; 2]) -> Vec<S
 fn panel(event: Event, curves: &[Curve]) -> Panel {
     let (x, in_ttl) = ("time to live of the lease (s)", "time (in times to live)");
     let (title, y, y_range) = match event {
-        Event::Dies => ("The leader dies, until another leads", in_ttl, 0.5..5.0),
+        Event::Crashes => ("The leader crashes, until another leads", in_ttl, 0.5..5.0),
         Event::CutOff => ("The leader is cut off from the others", in_ttl, 0.05..2.0),
         Event::Resigns => (
             "The leader resigns",
@@ -330,10 +419,10 @@ fn panel(event: Event, curves: &[Curve]) -> Panel {
     };
     let documented: &[_] = match event {
         Event::CutOff => &[
-            ("documented: the old one has stopped", 1),
+            ("documented: the old leader has stopped", 1),
             ("documented: the margin", 2),
         ],
-        _ => &[("documented for one that is alone", 0)],
+        _ => &[("documented for a single candidate", 0)],
     };
     for (name, which) in documented {
         series.push(Series::bound(name, bound(*which)));

@@ -1,9 +1,10 @@
-//! Draws the figures of `docs/measurements/figures.md`, in virtual time and with fixed seeds.
+//! Draws the simulated figures and tables of `docs/measurements`, in virtual time and with fixed
+//! seeds. `.ci/run figures` fails if a committed one differs.
 //!
 //! ```text
 //! cargo run --release -- jitter            # one figure
 //! cargo run --release -- all               # all figures
-//! cargo run --release -- all /some/folder  # writes to another folder
+//! cargo run --release -- all /some/folder  # writes into a copy of docs/measurements
 //! ```
 
 mod amplification;
@@ -22,8 +23,10 @@ mod jitter;
 #[path = "../../../tests/traffic/lab/mod.rs"]
 mod lab;
 mod lease;
+mod limits;
 mod metastable;
 mod outage;
+mod page;
 mod peers;
 mod recovery;
 mod sim;
@@ -36,7 +39,7 @@ use std::path::{Path, PathBuf};
 
 type Figure = (&'static str, fn(&Path) -> sim::Done);
 
-const FIGURES: [Figure; 12] = [
+const FIGURES: [Figure; 14] = [
     ("jitter", jitter::draw),
     ("amplification", amplification::draw),
     ("breaker", circuit::draw),
@@ -49,15 +52,18 @@ const FIGURES: [Figure; 12] = [
     ("lease", lease::draw),
     ("traffic", traffic::draw),
     ("generated", traffic::draw_generated),
+    ("optional", traffic::draw_optional),
+    ("limits", limits::draw),
 ];
 
 fn main() -> sim::Done {
     let mut arguments = std::env::args().skip(1);
     let name = arguments.next().unwrap_or_default();
-    let folder = arguments.next().map_or_else(
-        || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/measurements/figures"),
+    let pages = arguments.next().map_or_else(
+        || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/measurements"),
         PathBuf::from,
     );
+    let folder = pages.join("figures");
     std::fs::create_dir_all(&folder)?;
     let chosen: Vec<_> = FIGURES
         .iter()
@@ -69,7 +75,7 @@ fn main() -> sim::Done {
     }
     for (figure, draw) in chosen {
         draw(&folder)?;
-        println!("{figure}: drawn into {}", folder.display());
+        println!("{figure}: drawn into {}", pages.display());
     }
     Ok(())
 }

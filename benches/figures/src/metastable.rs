@@ -17,6 +17,7 @@ use tower::util::BoxCloneService;
 use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 
 use crate::chart::{self, Panel, Series};
+use crate::page::PageTable;
 use crate::sim::{self, Done};
 use crate::stat::Stat;
 use crate::table::Table;
@@ -185,13 +186,30 @@ pub async fn storm(variant: Variant, seed: u64) -> [Vec<f64>; 2] {
     seconds.clone()
 }
 
+fn page_table(summary: &Table) -> PageTable {
+    let mut table = PageTable::new(
+        "Clients and server | Successes a second, from 10 s | From 45 s | From 80 s | From 150 s \
+         | Requests a second, from 150 s",
+    );
+    for Variant { name, .. } in VARIANTS {
+        let cell = |from: usize, measure| summary.cell(name, from as f64, measure, 0);
+        let successes = PERIODS.map(|(from, _)| cell(from, "successes_per_s"));
+        let requests = cell(150, "requests_per_s");
+        table.row(name, successes.into_iter().chain([requests]));
+    }
+    table
+}
+
 pub fn draw(folder: &Path) -> Done {
     let mut course = Table::new("second", SEEDS);
     let mut summary = Table::new("from_second", SEEDS);
     let mut series = [Vec::new(), Vec::new()];
     for variant in VARIANTS {
         let runs = sim::each(SEEDS, move |seed| storm(variant, seed));
-        for (which, measure) in ["requests_per_s", "answers_per_s"].into_iter().enumerate() {
+        for (which, measure) in ["requests_per_s", "successes_per_s"]
+            .into_iter()
+            .enumerate()
+        {
             let points: Vec<_> = (0..SECONDS)
                 .map(|at| {
                     (
@@ -219,6 +237,7 @@ pub fn draw(folder: &Path) -> Done {
     }
     course.write(folder, "metastable-course")?;
     summary.write(folder, "metastable")?;
+    page_table(&summary).write(folder, "metastable")?;
     let panel = |title, y, y_range, series| Panel {
         title,
         x: "time (s); the server stalls in the shaded time",
@@ -234,8 +253,8 @@ pub fn draw(folder: &Path) -> Done {
     let [sent, answered] = series;
     let panels = [
         panel(
-            "Answered calls",
-            "calls answered (1/s)",
+            "Successful calls",
+            "successful calls (1/s)",
             0.0..350.0,
             answered,
         ),

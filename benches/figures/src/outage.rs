@@ -16,16 +16,17 @@ use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 use crate::sim;
 
 pub const SECONDS: usize = 140;
-pub const DIES: f64 = 20.0;
-pub const LIMPS: f64 = 50.0;
-pub const RETURNS: f64 = 80.0;
+/// The seconds at which the three phases after the healthy one begin.
+pub const OUTAGE: f64 = 20.0;
+pub const PARTIAL_FAILURE: f64 = 50.0;
+pub const RECOVERY: f64 = 80.0;
 /// The mean interval between calls: 200 a second.
 const APART: Duration = Duration::from_millis(5);
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Failure {
-    Refuses,
+    Errors,
     Hangs,
 }
 
@@ -33,17 +34,17 @@ pub enum Failure {
 #[derive(Clone, Copy, Debug)]
 pub struct Fault {
     pub failure: Failure,
-    pub limp: f64,
+    pub partial_share: f64,
 }
 
 /// While it fails partly, fewer calls fail than the limit of 50 %.
-pub const REFUSES: Fault = Fault {
-    failure: Failure::Refuses,
-    limp: 0.4,
+pub const ERRORS: Fault = Fault {
+    failure: Failure::Errors,
+    partial_share: 0.4,
 };
 pub const HANGS: Fault = Fault {
     failure: Failure::Hangs,
-    limp: 0.4,
+    partial_share: 0.4,
 };
 
 pub type Calls = BoxCloneSyncService<(), (), BoxError>;
@@ -69,7 +70,7 @@ fn is_rejection(error: &BoxError) -> bool {
 #[derive(Clone)]
 pub struct Record {
     pub sent: Vec<f64>,
-    pub answered: Vec<f64>,
+    pub successes: Vec<f64>,
     arrived: Vec<f64>,
     sent_at: Vec<f64>,
     rejected_at: Vec<f64>,
@@ -83,7 +84,7 @@ impl Record {
         let none = vec![0.0; SECONDS];
         Self {
             sent: none.clone(),
-            answered: none.clone(),
+            successes: none.clone(),
             arrived: none,
             sent_at: vec![],
             rejected_at: vec![],
@@ -93,13 +94,13 @@ impl Record {
     }
 
     /// Returns the success rate in percent, for whole seconds.
-    pub fn answered_in(&self, from: f64, to: f64) -> f64 {
+    pub fn success_rate_in(&self, from: f64, to: f64) -> f64 {
         let total = |counts: &[f64]| -> f64 {
             let seconds = counts.iter().zip(0_u32..);
             let inside = seconds.filter(|(_, at)| (from..to).contains(&f64::from(*at)));
             inside.map(|(count, _)| count).sum()
         };
-        100.0 * total(&self.answered) / total(&self.arrived)
+        100.0 * total(&self.successes) / total(&self.arrived)
     }
 
     pub fn sent_in(&self, from: f64, to: f64) -> f64 {
@@ -115,8 +116,8 @@ impl Record {
     }
 
     /// Returns the time of the first rejection after the failure began.
-    pub fn trips(&self) -> Option<f64> {
-        self.rejected_at.iter().copied().find(|at| *at >= DIES)
+    pub fn opens(&self) -> Option<f64> {
+        self.rejected_at.iter().copied().find(|at| *at >= OUTAGE)
     }
 
     pub fn last_rejection(&self) -> f64 {
@@ -125,14 +126,14 @@ impl Record {
 
     /// Returns the number of rejections that follow at least one second without any. This is the
     /// number of openings, as seen from outside.
-    pub fn turns_in(&self, from: f64, to: f64) -> f64 {
+    pub fn reopenings_in(&self, from: f64, to: f64) -> f64 {
         let before = std::iter::once(f64::MIN).chain(self.rejected_at.iter().copied());
         let pairs = before.zip(self.rejected_at.iter().copied());
-        let turns: Vec<_> = pairs
+        let reopenings: Vec<_> = pairs
             .filter(|(before, at)| at - before > 1.0)
             .map(|(_, at)| at)
             .collect();
-        within(&turns, from, to)
+        within(&reopenings, from, to)
     }
 }
 
@@ -167,17 +168,17 @@ impl Dependency {
             }
         }
         let failing = match now {
-            _ if (DIES..LIMPS).contains(&now) => 1.0,
-            _ if (LIMPS..RETURNS).contains(&now) => self.fault.limp,
+            _ if (OUTAGE..PARTIAL_FAILURE).contains(&now) => 1.0,
+            _ if (PARTIAL_FAILURE..RECOVERY).contains(&now) => self.fault.partial_share,
             _ => 0.005,
         };
         let took = sim::exponential(&self.rng, Duration::from_millis(10));
         let fails = sim::chance(&self.rng, failing);
         match self.fault.failure {
             Failure::Hangs if fails => std::future::pending().await,
-            Failure::Hangs | Failure::Refuses => sleep(took).await,
+            Failure::Hangs | Failure::Errors => sleep(took).await,
         }
-        if fails { Err("refused".into()) } else { Ok(()) }
+        if fails { Err("failed".into()) } else { Ok(()) }
     }
 }
 
@@ -188,12 +189,12 @@ fn count(seconds: &mut [f64], at: f64) {
     }
 }
 
-/// Calls the dependency, with a timeout, through the layer that `guard` adds.
+/// Calls the dependency, with a timeout, through the layer that `add_breaker` adds.
 pub async fn trace(
     fault: Fault,
     seed: u64,
     circuit: Option<BreakerHandle>,
-    guard: impl FnOnce(Calls) -> Calls,
+    add_breaker: impl FnOnce(Calls) -> Calls,
 ) -> Record {
     let dependency = Dependency {
         begun: Instant::now(),
@@ -218,7 +219,7 @@ pub async fn trace(
     let inner = ServiceBuilder::new()
         .layer(TimeoutLayer::new("dependency", limit).expect("the limit is in range"))
         .service(service_fn(move |()| dependency.clone().answer()));
-    let service = guard(Calls::new(inner));
+    let service = add_breaker(Calls::new(inner));
     let mut arrivals = sim::Arrivals::new(sim::rng(seed, 1), APART);
     let mut set = JoinSet::new();
     while clock.now() < SECONDS as f64 - 1.0 {
@@ -230,7 +231,7 @@ pub async fn trace(
             let mut record = clock.record.lock().expect("no panic");
             count(&mut record.arrived, at);
             match result {
-                Ok(()) => count(&mut record.answered, at),
+                Ok(()) => count(&mut record.successes, at),
                 Err(error) if is_rejection(&error) => record.rejected_at.push(at),
                 Err(_) => {}
             }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use crate::chart::{self, Panel, Series};
 use crate::metastable::{OFFERED, STALL, Variant, storm, variant};
+use crate::page::PageTable;
 use crate::sim::{self, Done};
 use crate::stat::Stat;
 use crate::table::Table;
@@ -22,6 +23,11 @@ const VARIANTS: [(&str, bool, bool); 4] = [
     (BOTH, true, true),
 ];
 const RETRIES: std::ops::RangeInclusive<u32> = 1..=5;
+/// The variants in which dropping costs work: a name, whether there is a budget, and the retries.
+const COSTLY: [(&str, bool, u32); 2] = [
+    ("1 retry; expired work is dropped", false, 1),
+    ("3 retries; both", true, 3),
+];
 const DROPPING: [f64; 7] = [0.0, 0.05, 0.1, 0.2, 0.3, 0.4, 0.5];
 /// Two periods after the stall, in seconds.
 const SOON: (usize, usize) = (80, 100);
@@ -46,8 +52,8 @@ fn recovery(run: &Run) -> f64 {
 fn add_rows(table: &mut Table, series: &str, x: f64, runs: &[Run]) -> [Option<Stat>; 2] {
     let [soon, late] =
         [SOON, LATE].map(|stretch| Stat::of(runs.iter().map(|run| answered(run, stretch))));
-    table.row(series, x, "answers_per_s_from_80_s", soon);
-    table.row(series, x, "answers_per_s_from_150_s", late);
+    table.row(series, x, "successes_per_s_from_80_s", soon);
+    table.row(series, x, "successes_per_s_from_150_s", late);
     let took = Stat::of(runs.iter().map(recovery));
     table.row(series, x, "recovers_after_s", took);
     let recovered = runs.iter().filter(|run| recovery(run).is_finite()).count();
@@ -61,6 +67,35 @@ fn low(stat: Option<Stat>) -> f64 {
 
 fn high(stat: Option<Stat>) -> f64 {
     stat.map_or(f64::NAN, |stat| stat.high)
+}
+
+/// Formats the time until the runs recover, or their late successes if none recovers.
+fn cell(table: &Table, series: &str, x: f64) -> String {
+    let mean = |measure| table.get(series, x, measure).expect("there are runs").mean;
+    let Some(took) = table.get(series, x, "recovers_after_s") else {
+        return format!("never: {:.0}/s", mean("successes_per_s_from_150_s"));
+    };
+    match mean("runs_that_recover") {
+        runs if runs < SEEDS as f64 => format!("{took:.0} in {runs} of {SEEDS} runs"),
+        _ => format!("{took:.0}"),
+    }
+}
+
+fn write_tables(folder: &Path, by_retries: &Table, by_dropping: &Table) -> Done {
+    let retries = RETRIES.map(|retries| format!(" | {retries}"));
+    let mut table = PageTable::new(&format!("Retries{}", retries.collect::<String>()));
+    for (name, ..) in VARIANTS {
+        table.row(name, RETRIES.map(|x| cell(by_retries, name, x.into())));
+    }
+    table.write(folder, "recovery, retries")?;
+
+    let percents = DROPPING.map(|share| 100.0 * share);
+    let costs = percents.map(|percent| format!(" | {percent:.0} %"));
+    let mut table = PageTable::new(&format!("Cost of dropping{}", costs.concat()));
+    for (name, ..) in COSTLY {
+        table.row(name, percents.map(|x| cell(by_dropping, name, x)));
+    }
+    table.write(folder, "recovery, dropping")
 }
 
 pub fn draw(folder: &Path) -> Done {
@@ -90,10 +125,7 @@ pub fn draw(folder: &Path) -> Done {
     by_retries.write(folder, "recovery-retries")?;
     let mut by_dropping = Table::new("dropping_percent_of_work", SEEDS);
     let mut series = Vec::new();
-    for (name, budget, retries) in [
-        ("1 retry; expired work is dropped", false, 1),
-        ("3 retries; both", true, 3),
-    ] {
+    for (name, budget, retries) in COSTLY {
         let mut points = Vec::new();
         for dropping in DROPPING {
             let variant = Variant {
@@ -112,11 +144,12 @@ pub fn draw(folder: &Path) -> Done {
         series.push(Series::new(name, points));
     }
     by_dropping.write(folder, "recovery-dropping")?;
+    write_tables(folder, &by_retries, &by_dropping)?;
     let [soon, late] = panels;
     let panel = |title, x, series| Panel {
         title,
         x,
-        y: "calls answered (1/s)",
+        y: "successful calls (1/s)",
         y_range: 0.0..320.0,
         dots: true,
         bands: true,

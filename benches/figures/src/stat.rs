@@ -1,5 +1,7 @@
 //! Means and their range over the seeds.
 
+use std::fmt;
+
 /// The results of several runs: mean, minimum and maximum.
 #[derive(Clone, Copy, Debug)]
 pub struct Stat {
@@ -19,6 +21,20 @@ impl Stat {
         let low = values.iter().copied().reduce(f64::min)?;
         let high = values.iter().copied().reduce(f64::max)?;
         Some(Self { mean, low, high })
+    }
+}
+
+/// Shows the mean, and the range in brackets if its ends differ at this precision.
+impl fmt::Display for Stat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let decimals = f.precision().unwrap_or(0);
+        let values = [self.mean, self.low, self.high];
+        let [mean, low, high] = values.map(|value| format!("{value:.decimals$}"));
+        if low == high {
+            f.write_str(&mean)
+        } else {
+            write!(f, "{mean} ({low} to {high})")
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::StatusCode;
+use mainstay::Rng;
 use seatbelt::breaker::Breaker;
 use seatbelt::retry::Retry;
 use seatbelt::timeout::Timeout;
@@ -23,10 +24,11 @@ use tower_resilience::circuitbreaker::CircuitBreakerLayer;
 use tower_resilience::retry::RetryLayer;
 use tower_resilience::timelimiter::TimeLimiterLayer;
 
-use crate::generated::clients::{BARE, Client, RECOMMENDED};
+use crate::generated::clients::{ADAPTIVE, BARE, Client, HEDGE, QUOTA, RECOMMENDED, THROTTLE};
 use crate::generated::{self, Compared, FIRST_SEED, LOSS};
 use crate::lab::stacks::{self, Stack};
 use crate::lab::{self, Remote, Report, Request, Response};
+use crate::page::PageTable;
 use crate::sim::Done;
 use crate::virtual_clock::Virtual;
 
@@ -40,7 +42,7 @@ const STACKS: [Stack; 4] = [
         server: |handler| handler,
     },
     Stack {
-        client: |remote, _| seatbelt(remote, LIMIT),
+        client: |remote, rng| seatbelt(remote, LIMIT, &rng),
         server: |handler| handler,
     },
 ];
@@ -49,10 +51,20 @@ const STACKS: [Stack; 4] = [
 const CLIENTS: [Client; 3] = [
     RECOMMENDED,
     |remote, traffic, _| tower_resilience(remote, Duration::from_secs_f64(traffic.timeout)),
-    |remote, traffic, _| seatbelt(remote, Duration::from_secs_f64(traffic.timeout)),
+    |remote, traffic, rng| seatbelt(remote, Duration::from_secs_f64(traffic.timeout), &rng),
 ];
 
-const SITUATIONS: u64 = 2000;
+const OPTIONAL: [(&str, Client); 4] = [
+    ("hedge", HEDGE),
+    ("quota", QUOTA),
+    ("throttle", THROTTLE),
+    ("adaptive limit", ADAPTIVE),
+];
+
+const SCENARIOS: u64 = 2000;
+
+/// A loss above this many percentage points is large.
+const LARGE_LOSS: f64 = 10.0;
 
 /// The timeout of every stack in the named scenarios.
 const LIMIT: Duration = Duration::from_secs(1);
@@ -115,8 +127,10 @@ fn tower_resilience(remote: Remote, limit: Duration) -> Remote {
         .boxed_clone()
 }
 
-fn seatbelt(remote: Remote, limit: Duration) -> Remote {
+fn seatbelt(remote: Remote, limit: Duration, rng: &Rng) -> Remote {
     use_virtual_clock();
+    // seatbelt takes its jitter and its probes from this thread-local generator.
+    fastrand::seed(rng.bits());
     let context = ResilienceContext::<Request, Result<Response, BoxError>>::new(Clock::new_tokio());
     let recovery = |result: &Result<Response, BoxError>| match result {
         Ok(_) => RecoveryInfo::never(),
@@ -150,24 +164,20 @@ fn seatbelt(remote: Remote, limit: Duration) -> Remote {
         .boxed_clone()
 }
 
-/// Writes `traffic.csv`, and the table in `figures.md` next to the folder.
+/// Writes `traffic.csv`, and the table of the named scenarios.
 pub fn draw(folder: &Path) -> Done {
-    let situations = lab::all();
-    let runs = lab::run_all(&situations, &STACKS);
-    let mut csv = String::from("situation,stack,answered_percent,p50_ms,p99_ms,load,recovery_s\n");
-    let mut table = format!(
-        "| Situation | {} |\n|---|---|---|---|---|\n",
-        NAMES.join(" | ")
-    );
-    for (situation, reports) in situations.iter().zip(&runs) {
-        write!(table, "| {} ", situation.name)?;
+    let scenarios = lab::all();
+    let runs = lab::run_all(&scenarios, &STACKS);
+    let mut csv = String::from("scenario,stack,success_percent,p50_ms,p99_ms,load,recovery_s\n");
+    let mut table = PageTable::new(&format!("Scenario | {}", NAMES.join(" | ")));
+    for (scenario, reports) in scenarios.iter().zip(&runs) {
+        table.row(scenario.name, reports.iter().map(named_cell));
         for (name, report) in NAMES.iter().zip(reports) {
-            write!(table, "| {} ", cell(report))?;
             let recovery = report.recovery().map(|seconds| seconds.to_string());
             writeln!(
                 csv,
                 "\"{}\",{name},{:.2},{},{},{:.3},{}",
-                situation.name,
+                scenario.name,
                 report.answered(),
                 report.latency(50).as_millis(),
                 report.latency(99).as_millis(),
@@ -175,50 +185,12 @@ pub fn draw(folder: &Path) -> Done {
                 recovery.unwrap_or_default(),
             )?;
         }
-        table.push_str("|\n");
     }
     std::fs::write(folder.join("traffic.csv"), csv)?;
-    write_into_page(&folder.join("../figures.md"), "traffic", &table)
+    table.write(folder, "traffic")
 }
 
-/// Writes `generated.csv`, and the table in `figures.md` next to the folder.
-pub fn draw_generated(folder: &Path) -> Done {
-    let seeds: Vec<_> = (FIRST_SEED..FIRST_SEED + SITUATIONS).collect();
-    let compared = generated::compare(&seeds, BARE, &CLIENTS);
-    let mut csv = format!("seed,kind,{}\n", NAMES[1..].join(","));
-    let mut kinds = BTreeMap::<_, Vec<_>>::new();
-    for each in &compared {
-        let kind = each.traffic.kind();
-        let losses: Vec<_> = each
-            .losses
-            .iter()
-            .map(|loss| format!("{loss:.1}"))
-            .collect();
-        writeln!(csv, "{},{kind:?},{}", each.seed, losses.join(","))?;
-        kinds.entry(kind).or_default().push(each);
-    }
-    let names = NAMES[1..].join(" | ");
-    let mut table = format!("| Kind | Situations | {names} |\n|---|---|---|---|---|\n");
-    for (kind, situations) in &kinds {
-        table.push_str(&row(&kind.to_string(), situations));
-    }
-    table.push_str(&row("**all**", &compared.iter().collect::<Vec<_>>()));
-    std::fs::write(folder.join("generated.csv"), csv)?;
-    write_into_page(&folder.join("../figures.md"), "generated", &table)
-}
-
-fn row(name: &str, situations: &[&Compared]) -> String {
-    let cells = (0..CLIENTS.len()).map(|client| {
-        let losses = || situations.iter().map(|each| each.losses[client]);
-        let over = |points| losses().filter(|loss| *loss > points).count();
-        let gain = -losses().sum::<f64>() / situations.len() as f64;
-        format!("{} ({}), {gain:+.1}", over(LOSS), over(10.0))
-    });
-    let cells = cells.collect::<Vec<_>>().join(" | ");
-    format!("| {name} | {} | {cells} |\n", situations.len())
-}
-
-fn cell(report: &Report) -> String {
+fn named_cell(report: &Report) -> String {
     let recovery = report.recovery().map(|seconds| format!(", {seconds} s"));
     format!(
         "{:.1} % ({:.2}{})",
@@ -228,23 +200,70 @@ fn cell(report: &Report) -> String {
     )
 }
 
-/// Replaces the text between the two markers. A page without them stays unchanged.
-fn write_into_page(page: &Path, name: &str, table: &str) -> Done {
-    let (begin, end) = (
-        format!("<!-- {name} -->\n"),
-        format!("<!-- end of {name} -->"),
-    );
-    let Ok(text) = std::fs::read_to_string(page) else {
-        return Ok(());
-    };
-    let Some((before, rest)) = text.split_once(&begin) else {
-        return Ok(());
-    };
-    let Some((_, after)) = rest.split_once(&end) else {
-        return Ok(());
-    };
-    Ok(std::fs::write(
-        page,
-        format!("{before}{begin}\n{table}\n{end}{after}"),
-    )?)
+/// Writes `generated.csv`, and the tables of the generated scenarios.
+pub fn draw_generated(folder: &Path) -> Done {
+    let seeds: Vec<_> = (FIRST_SEED..FIRST_SEED + SCENARIOS).collect();
+    let compared = generated::compare(&seeds, BARE, &CLIENTS);
+    write_losses(&folder.join("generated.csv"), &NAMES[1..], &compared)?;
+
+    let mut kinds = BTreeMap::<_, Vec<_>>::new();
+    for each in &compared {
+        kinds.entry(each.traffic.kind()).or_default().push(each);
+    }
+    let kinds = kinds.into_iter().map(|(kind, of)| (kind.to_string(), of));
+    let all = ("**all**".to_owned(), compared.iter().collect());
+    let mut table = PageTable::new(&format!("Kind | Scenarios | {}", NAMES[1..].join(" | ")));
+    for (kind, scenarios) in kinds.chain([all]) {
+        let cells = (0..CLIENTS.len()).map(|client| generated_cell(&scenarios, client));
+        table.row(&format!("{kind} | {}", scenarios.len()), cells);
+    }
+    table.write(folder, "generated")?;
+
+    let mut table = PageTable::new("Seed | Kind | Loss (points)");
+    for each in compared.iter().filter(|each| each.losses[0] > LARGE_LOSS) {
+        let cells = [
+            each.traffic.kind().to_string(),
+            format!("{:.0}", each.losses[0]),
+        ];
+        table.row(&each.seed.to_string(), cells);
+    }
+    table.write(folder, "generated, large losses")
+}
+
+/// Writes `optional.csv`, and the table of the optional layers in a tenth of the generated
+/// scenarios.
+pub fn draw_optional(folder: &Path) -> Done {
+    let seeds: Vec<_> = (FIRST_SEED..FIRST_SEED + SCENARIOS / 10).collect();
+    let compared = generated::compare(&seeds, RECOMMENDED, &OPTIONAL.map(|(_, client)| client));
+    let names = OPTIONAL.map(|(name, _)| name);
+    write_losses(&folder.join("optional.csv"), &names, &compared)?;
+
+    let scenarios: Vec<_> = compared.iter().collect();
+    let mut table = PageTable::new("Layer | Losses and mean gain | Largest loss (points)");
+    for (client, name) in names.into_iter().enumerate() {
+        let losses = compared.iter().map(|each| each.losses[client]);
+        let largest = format!("{:.0}", losses.fold(0.0, f64::max));
+        table.row(name, [generated_cell(&scenarios, client), largest]);
+    }
+    table.write(folder, "optional")
+}
+
+fn write_losses(path: &Path, clients: &[&str], compared: &[Compared]) -> Done {
+    let mut csv = format!("seed,kind,{}\n", clients.join(","));
+    for each in compared {
+        write!(csv, "{},{:?}", each.seed, each.traffic.kind())?;
+        for loss in &each.losses {
+            write!(csv, ",{loss:.1}")?;
+        }
+        csv.push('\n');
+    }
+    Ok(std::fs::write(path, csv)?)
+}
+
+/// Formats the number of losses of one client, the number of its large losses, and its mean gain.
+fn generated_cell(scenarios: &[&Compared], client: usize) -> String {
+    let losses = || scenarios.iter().map(|each| each.losses[client]);
+    let over = |points| losses().filter(|loss| *loss > points).count();
+    let gain = -losses().sum::<f64>() / scenarios.len() as f64;
+    format!("{} ({}), {gain:+.1}", over(LOSS), over(LARGE_LOSS))
 }
