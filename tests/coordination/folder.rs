@@ -143,8 +143,8 @@ async fn relative_folder_ignores_a_later_change_of_directory() {
     let store = FileTokenStore::create("votes", "votes").unwrap();
 
     std::env::set_current_dir(&elsewhere.0).unwrap();
-    let taken = second.acquire(None).await;
-    assert!(matches!(taken, Err(AcquireError::Taken { .. })));
+    let result = second.acquire(None).await;
+    assert!(matches!(result, Err(AcquireError::Taken { .. })));
     first.renew().await.unwrap();
     // The store replaces its file when the file is full.
     for number in 1..=70 {

@@ -168,9 +168,9 @@ async fn deadline_of_the_headers_does_not_shorten_the_timeout() {
         Ok::<_, BoxError>(request.into_parts().0.extensions)
     });
     let server = DeadlineServerLayer::new("gateway", config).unwrap();
-    let served = server.layer(extensions).oneshot(http::Request::new(()));
+    let response = server.layer(extensions).oneshot(http::Request::new(()));
     let mut request = Request::new(Bytes::new());
-    *request.extensions_mut() = served.await.unwrap();
+    *request.extensions_mut() = response.await.unwrap();
     let deadline = request.extensions().get::<Deadline>().unwrap();
     assert_eq!(deadline.time_left(), SECOND);
 

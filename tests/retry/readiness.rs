@@ -130,6 +130,7 @@ async fn unready_service_logs_one_warning() {
     let events = crate::support::Events::capture();
     let mut upstream = upstream(exact());
     for _ in 0..3 {
+        upstream.handle.allow(1);
         let call = upstream.call();
         upstream.fails().await;
         call.await.unwrap().unwrap_err();
