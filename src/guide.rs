@@ -361,6 +361,7 @@ pub mod caching {}
     doc = "[replication/merging.md]: crate::guide::elsewhere#crates-replication-docs-merging-md",
     doc = "[scatter.md]: crate::guide::scatter",
     doc = "[stability.md]: crate::guide::stability",
+    doc = "[stability.md#platforms]: crate::guide::stability#platforms",
     doc = "[status.md]: crate::guide::status",
     doc = ""
 )]
