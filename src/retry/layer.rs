@@ -177,9 +177,8 @@ impl<R, X> RetryLayer<ByError, R, X> {
     /// **So a timeout of an inner layer is still retried, and the request must be safe to run
     /// twice.** To change that, or to read responses, use [`classify`](Self::classify) instead.
     ///
-    /// Name the type of the closure's argument. If the service fails with
-    /// [`BoxError`](tower::BoxError), the argument is a `&BoxError`, and the stack needs no
-    /// [`error::layer()`](crate::error::layer).
+    /// Name the type of the closure's argument. If the service fails with `BoxError`, the argument
+    /// is a `&BoxError`, and the stack needs no [`error::layer()`](crate::error::layer).
     #[must_use]
     pub fn retry_if<P, E>(self, is_transient: P) -> RetryLayer<ByPredicate<P, E>, R, X>
     where
