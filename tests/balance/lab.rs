@@ -23,7 +23,7 @@ use crate::support::{MS, SECOND, runtime, seeds, short_or};
 type Transport = BoxCloneSyncService<u64, (), BoxError>;
 
 #[derive(Clone, Copy, Debug)]
-enum Chooser {
+pub(crate) enum Chooser {
     Ours,
     Tower,
     Random,
@@ -107,6 +107,12 @@ impl Server {
     }
 }
 
+impl tower::util::rng::Rng for SplitMix {
+    fn next_u64(&mut self) -> u64 {
+        self.bits()
+    }
+}
+
 fn transport(scenario: &Scenario, chooser: Chooser, seed: u64) -> Transport {
     let servers = (0..scenario.endpoints).map(|number| Server::transport(scenario, number));
     let servers: Vec<_> = servers.collect();
@@ -124,7 +130,8 @@ fn transport(scenario: &Scenario, chooser: Chooser, seed: u64) -> Transport {
             let (list, done) = (ServiceList::new(servers), CompleteOnResponse::default());
             // The settings of linkerd.
             let loads = PeakEwmaDiscover::new::<u64>(list, 30 * MS, 10 * SECOND, done);
-            Transport::new(Buffer::new(p2c::Balance::new(loads), 1024))
+            let balance = p2c::Balance::from_rng(loads, SplitMix(!seed));
+            Transport::new(Buffer::new(balance, 1024))
         }
         Chooser::Random => {
             let shared = Arc::new(Mutex::new((servers, SplitMix(!seed))));
@@ -137,9 +144,9 @@ fn transport(scenario: &Scenario, chooser: Chooser, seed: u64) -> Transport {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Stats {
-    failed_percent: f64,
-    p99_millis: f64,
+pub(crate) struct Stats {
+    pub(crate) failed_percent: f64,
+    pub(crate) p99_millis: f64,
 }
 
 async fn traffic(scenario: &Scenario, chooser: Chooser, seed: u64) -> Stats {
@@ -177,7 +184,7 @@ async fn traffic(scenario: &Scenario, chooser: Chooser, seed: u64) -> Stats {
     }
 }
 
-fn run(scenario: &Scenario, chooser: Chooser, seed: u64) -> Stats {
+pub(crate) fn run(scenario: &Scenario, chooser: Chooser, seed: u64) -> Stats {
     runtime().block_on(traffic(scenario, chooser, seed))
 }
 

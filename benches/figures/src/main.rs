@@ -8,6 +8,10 @@
 //! ```
 
 mod amplification;
+#[allow(dead_code, unused_imports, reason = "the tests use the rest")]
+#[path = "../../../tests/balance/lab.rs"]
+mod balance_lab;
+mod balancing;
 mod breakers;
 mod cascade;
 mod chart;
@@ -29,8 +33,12 @@ mod outage;
 mod page;
 mod peers;
 mod recovery;
+#[path = "../../../tests/balance/scenario.rs"]
+mod scenario;
 mod sim;
 mod stat;
+#[allow(dead_code, reason = "the tests use the rest")]
+mod support;
 mod table;
 mod traffic;
 mod virtual_clock;
@@ -39,7 +47,7 @@ use std::path::{Path, PathBuf};
 
 type Figure = (&'static str, fn(&Path) -> sim::Done);
 
-const FIGURES: [Figure; 14] = [
+const FIGURES: [Figure; 15] = [
     ("jitter", jitter::draw),
     ("amplification", amplification::draw),
     ("breaker", circuit::draw),
@@ -54,6 +62,7 @@ const FIGURES: [Figure; 14] = [
     ("generated", traffic::draw_generated),
     ("optional", traffic::draw_optional),
     ("limits", limits::draw),
+    ("balancing", balancing::draw),
 ];
 
 fn main() -> sim::Done {
