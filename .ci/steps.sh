@@ -33,6 +33,12 @@ tested() {
     }
 }
 
+# quoted <name> <command>...: runs a simulation, and fails if a page quotes other figures than it prints.
+quoted() {
+    "${@:2}" | tee "$scratch/$1.output"
+    python3 .ci/quoted.py "$1" "$scratch/$1.output"
+}
+
 # Every command here shares its build with `cargo test`.
 step_quick() {
     local file name tests=()
@@ -411,8 +417,8 @@ step_store-recovery() {
 step_simulations() {
     export MAINSTAY_THOROUGH=1
     traffic --include-ignored
-    CARGO_INCREMENTAL=0 tested cargo test --locked --quiet --test recovery \
-        --config=profile.dev.package.{mainstay,tokio}.opt-level=1
+    CARGO_INCREMENTAL=0 quoted recovery tested cargo test --locked --quiet --test recovery \
+        --config=profile.dev.package.{mainstay,tokio}.opt-level=1 -- --nocapture
     tested cargo test --locked --quiet --lib -- --ignored --skip larger_bounds
 }
 
@@ -425,6 +431,22 @@ step_figures() {
         echo "a figure is stale; run \`cargo run --profile plain -- $name\` in benches/figures, and check the text that quotes it"
         return 1
     }
+}
+
+# The simulated figures that tests and examples print. `simulations` and `linearizability` check their own.
+step_quoted-figures() {
+    local crate=(cargo test --locked --quiet) members=(cargo test --quiet "${others[@]}")
+    need_protoc
+    export MAINSTAY_THOROUGH=1
+    quoted balancer "${crate[@]}" --test balance -- --nocapture keys:: tiers::no_get_fails_while
+    quoted breaker "${crate[@]}" --test stack -- --nocapture partial_failure
+    quoted cache "${crate[@]}" --test cache -- --nocapture early_refresh_hides real_memory
+    quoted switch "${crate[@]}" --test fallback -- --nocapture shares_are
+    MAINSTAY_SITUATIONS=200 quoted fallback traffic --nocapture fallback::
+    quoted quota cargo run --locked --quiet --example quota
+    quoted lost-responses cargo run --locked --quiet --example payments -- --lose
+    quoted migrating "${members[@]}" --test recipes -- --nocapture migrating::choices
+    quoted repair "${members[@]}" --test replication -- --nocapture repair::ten_different_keys
 }
 
 # Compares the balancer with nginx, HAProxy, tower's balancer and a random choice.
@@ -452,7 +474,7 @@ step_linearizability() {
     MAINSTAY_ROUNDS=20 MAINSTAY_HISTORY=$scratch/history.json \
         tested cargo test "${others[@]}" --test register kills::
     "$checker" recorded "$scratch/history.json"
-    "$checker" simulated 100000
+    quoted register "$checker" simulated 100000
 }
 
 # The recipe of stores/postgres/docs/debezium.md, with the real engine. Its packages are 200 MB, so they have an

@@ -37,6 +37,7 @@ jobs:
           - packages
           - pages
           - platforms
+          - quoted-figures
           - real-time
           - released
           - released-tests
