@@ -20,8 +20,8 @@ class Quote(NamedTuple):
     page: str
     # The text that the page must have. Line breaks on the page count as spaces.
     text: str
-    # The simulation has no fixed seed, so its numbers vary.
-    varies: bool = False
+    # The relative difference that is allowed, if the simulation has no fixed seed.
+    tolerance: float = 0
 
 
 def printed(pattern: str, output: str) -> list[re.Match[str]]:
@@ -56,7 +56,7 @@ def breaker(output: str) -> Iterator[Quote]:
 def cache(output: str) -> Iterator[Quote]:
     page = "measurements/caching.md"
     shares = numbers("bytes: # of the capacity", output)
-    yield Quote(page, f"the allocated bytes are {min(shares):.2f} to {max(shares):.2f} times")
+    yield Quote(page, f"the allocated bytes are {min(shares):.2f} to {max(shares):.2f} times", tolerance=0.01)
     waits, plain_waits, fetches = numbers("waiting calls: #, without: #; ratio of fetches: #", output)
     yield Quote(
         page,
@@ -80,12 +80,12 @@ def lost_responses(output: str) -> Iterator[Quote]:
 
 def migrating(output: str) -> Iterator[Quote]:
     for table in printed(r"^\| Client .*\n(\|.*\n)+", output):
-        yield Quote("migrating.md", table[0], varies=True)
+        yield Quote("migrating.md", table[0], tolerance=0.1)
 
 
 def quota(output: str) -> Iterator[Quote]:
     [rejected] = numbers("without the layer: +# responses", output)
-    yield Quote("measurements/figures.md", f"about {rejected:,.0f} responses with 429", varies=True)
+    yield Quote("measurements/figures.md", f"about {rejected:,.0f} responses with 429", tolerance=0.02)
 
 
 def recovery(output: str) -> Iterator[Quote]:
@@ -125,19 +125,22 @@ SOURCES: dict[str, Callable[[str], Iterator[Quote]]] = {
 }
 
 
-def is_near(quoted: str, measured: str) -> bool:
-    """Allows a tenth, plus 4 in the last digit. That is over twice the range of twelve runs of `migrating`."""
+def is_near(quoted: str, measured: str, tolerance: float) -> bool:
+    """Also allows a difference of 4 in the last digit, because small numbers vary more."""
     last_digit = 10.0 ** -len(measured.partition(".")[2])
     on_page, expected = (float(number.replace(",", "")) for number in (quoted, measured))
-    return abs(on_page - expected) <= expected / 10 + 4 * last_digit
+    return abs(on_page - expected) <= tolerance * expected + 4 * last_digit
 
 
 def is_current(quote: Quote) -> bool:
     page, text = (" ".join(it.split()) for it in ((DOCS / quote.page).read_text(encoding="utf-8"), quote.text))
+    if not quote.tolerance:
+        # The text must not begin or end within a longer number.
+        return re.search(rf"(?<![\d,.]){re.escape(text)}(?![,.]?\d)", page) is not None
     pattern = f"({NUMBER})".join(map(re.escape, re.split(NUMBER, text)))
     measured = re.findall(NUMBER, text)
     return any(
-        all(map(is_near, match.groups(), measured)) if quote.varies else match[0] == text
+        all(is_near(*pair, quote.tolerance) for pair in zip(match.groups(), measured, strict=True))
         for match in re.finditer(pattern, page)
     )
 
