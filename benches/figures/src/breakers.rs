@@ -68,8 +68,7 @@ fn measures(run: &Record) -> [f64; 5] {
 }
 
 async fn trace((_, add_breaker): Peer, fault: Fault, seed: u64) -> Record {
-    let clock = Virtual::begin();
-    clock.check().await;
+    let _clock = Virtual::begin();
     fastrand::seed(seed);
     match add_breaker {
         Some(add_breaker) => outage::trace(fault, seed, None, add_breaker).await,

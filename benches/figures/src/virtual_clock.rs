@@ -5,33 +5,36 @@
 //! tokio's paused clock while a model runs, and the kernel's time otherwise. So the other crates
 //! run unchanged, and each run gives the same results.
 
-use std::time::Duration;
+use tokio::time::Instant;
 
 /// While it exists, `std::time::Instant` follows tokio's clock on this thread.
 #[must_use]
 pub struct Virtual(());
 
 impl Virtual {
-    pub fn begin() -> Self {
-        #[cfg(target_os = "linux")]
-        linux::ORIGIN.set(Some(tokio::time::Instant::now()));
-        Self(())
-    }
-
+    /// Makes both clocks return equal instants. Equal rates are not enough, because seatbelt sets
+    /// tokio's timers to instants of the standard library.
+    ///
     /// # Panics
     /// Panics if the standard library's clock cannot be replaced, so that no wrong figure is drawn.
     #[expect(
         clippy::disallowed_methods,
-        reason = "this checks the standard library's clock"
+        reason = "this replaces the standard library's clock"
     )]
-    pub async fn check(&self) {
-        let (long, before) = (Duration::from_secs(4321), std::time::Instant::now());
-        tokio::time::sleep(long).await;
-        let elapsed = before.elapsed();
+    pub fn begin() -> Self {
+        let std_now = || Instant::from_std(std::time::Instant::now());
+        #[cfg(target_os = "linux")]
+        {
+            // The first origin makes the clock read zero, which has no constructor.
+            linux::ORIGIN.set(Some(Instant::now()));
+            linux::ORIGIN.set(Some(std_now()));
+        }
         assert_eq!(
-            elapsed, long,
+            std_now(),
+            Instant::now(),
             "this figure needs Linux, to replace the standard library's clock"
         );
+        Self(())
     }
 }
 
@@ -50,12 +53,9 @@ mod linux {
     use tokio::time::Instant;
 
     thread_local! {
+        /// The instant at which the replaced clock reads zero.
         pub static ORIGIN: Cell<Option<Instant>> = const { Cell::new(None) };
     }
-
-    /// The time at the origin. It is large enough that a window before the origin begins after
-    /// zero.
-    const EPOCH: i64 = 1_000_000;
 
     #[unsafe(no_mangle)]
     unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
@@ -71,7 +71,7 @@ mod linux {
         let elapsed = origin.elapsed();
         ORIGIN.set(Some(origin));
         let shown = timespec {
-            tv_sec: EPOCH + elapsed.as_secs() as i64,
+            tv_sec: elapsed.as_secs() as i64,
             tv_nsec: elapsed.subsec_nanos().into(),
         };
         // SAFETY: the caller passes a valid place to write to.
