@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Fails if a page quotes other figures than a simulation has printed.
+"""Fails if the figures on a page differ from those that a simulation has printed.
 
     quoted.py <name> <file with the output>
 
@@ -126,17 +126,24 @@ SOURCES: dict[str, Callable[[str], Iterator[Quote]]] = {
 
 
 def is_near(quoted: str, measured: str, tolerance: float) -> bool:
-    """Also allows a difference of 4 in the last digit, because small numbers vary more."""
+    """Allows the tolerance plus 4 in the last digit, because a share of a small number allows almost nothing."""
     last_digit = 10.0 ** -len(measured.partition(".")[2])
-    on_page, expected = (float(number.replace(",", "")) for number in (quoted, measured))
+    on_page = float(quoted.replace(",", ""))
+    expected = float(measured.replace(",", ""))
     return abs(on_page - expected) <= tolerance * expected + 4 * last_digit
 
 
+def on_one_line(text: str) -> str:
+    return " ".join(text.split())
+
+
 def is_current(quote: Quote) -> bool:
-    page, text = (" ".join(it.split()) for it in ((DOCS / quote.page).read_text(encoding="utf-8"), quote.text))
+    page = on_one_line((DOCS / quote.page).read_text(encoding="utf-8"))
+    text = on_one_line(quote.text)
     if not quote.tolerance:
         # The text must not begin or end within a longer number.
         return re.search(rf"(?<![\d,.]){re.escape(text)}(?![,.]?\d)", page) is not None
+    # The pattern matches the same text with any numbers.
     pattern = f"({NUMBER})".join(map(re.escape, re.split(NUMBER, text)))
     measured = re.findall(NUMBER, text)
     return any(

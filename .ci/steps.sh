@@ -33,7 +33,7 @@ tested() {
     }
 }
 
-# quoted <name> <command>...: runs a simulation, and fails if a page quotes other figures than it prints.
+# quoted <name> <command>...: runs a simulation, and fails if a page does not have the figures that it prints.
 quoted() {
     "${@:2}" | tee "$scratch/$1.output"
     python3 .ci/quoted.py "$1" "$scratch/$1.output"
