@@ -25,7 +25,8 @@ impl Virtual {
         let std_now = || Instant::from_std(std::time::Instant::now());
         #[cfg(target_os = "linux")]
         {
-            // The first origin makes the clock read zero, which has no constructor.
+            // The origin must be the instant zero, and `Instant` has no constructor for it. With
+            // the present as its origin, the replaced clock returns that instant.
             linux::ORIGIN.set(Some(Instant::now()));
             linux::ORIGIN.set(Some(std_now()));
         }
