@@ -26,6 +26,7 @@ mod file_watch;
 mod layers;
 mod overrides;
 mod per_key;
+mod per_key_logs;
 mod per_key_settings;
 mod registry;
 mod replaced;
