@@ -10,7 +10,7 @@ use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
 use mainstay::retry::RetryLayer;
 use mainstay::stack::Stack;
 use mainstay::timeout::TimeoutLayer;
-use mainstay::{Error, Kind, Rejection, StackError};
+use mainstay::{Error, Executed, Kind, Rejection, StackError};
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
@@ -150,6 +150,38 @@ async fn predicate_gets_no_rejection_that_tower_has_boxed() {
     for (query, expected) in [(Query::NotFound, 1), (Query::Busy, 3), (Query::Hangs, 3)] {
         db.clone().oneshot(query).await.unwrap_err();
         assert_eq!(attempts.swap(0, Relaxed), expected);
+    }
+}
+
+/// The service calls another client with `?`, which boxes that client's `Error`.
+#[tokio::test(start_paused = true)]
+async fn rejection_of_a_nested_client_counts_by_its_kind() {
+    for (kind, expected) in [
+        (Kind::CircuitOpen, (1, State::Closed)),
+        (Kind::BulkheadFull, (1, State::Closed)),
+        (Kind::RateLimited, (1, State::Closed)),
+        (Kind::Timeout, (3, State::Open)),
+    ] {
+        for is_accepted in [false, true] {
+            let attempts = AtomicU32::new(0);
+            let calls_nested = service_fn(async |()| {
+                attempts.fetch_add(1, Relaxed);
+                let rejection = Rejection::new(kind, Executed::No, "mail".into());
+                Err::<(), BoxError>(Error::<DbError>::Rejected(rejection).into())
+            });
+            let accepts = move |_: &BoxError| is_accepted;
+            let (retry, breaker, _) = layers();
+            let circuit = breaker.handle();
+            let orders = (retry.retry_if(accepts), breaker.failure_if(accepts)).layer(calls_nested);
+
+            orders.clone().oneshot(()).await.unwrap_err();
+            let first_call = attempts.load(Relaxed);
+            for _ in 0..10 {
+                orders.clone().oneshot(()).await.unwrap_err();
+            }
+            let found = (first_call, circuit.state());
+            assert_eq!(found, expected, "{kind:?}, {is_accepted}");
+        }
     }
 }
 
