@@ -7,6 +7,7 @@ mod edges;
 mod fixtures;
 mod histories;
 mod history_log;
+mod late_claims;
 mod layers;
 mod leases;
 mod map_store;

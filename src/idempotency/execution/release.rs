@@ -19,7 +19,7 @@ use crate::telemetry::{Metered as _, warning};
 use crate::time;
 
 use super::backoff::{UpdateBackoff, UpdateKind};
-use super::guard::SentClaim;
+use super::guard::{LostCopies, SentClaim};
 use super::lease::fraction;
 use super::permits::BackgroundPermit;
 
@@ -69,17 +69,16 @@ impl Releases {
 }
 
 impl<T: Store> SentClaim<T> {
-    /// Releases the key in the background. `may_arrive_late` is true if the store did not respond
-    /// to the claim, so that the claim may still arrive after a release.
+    /// Releases the key in the background.
     pub(super) fn release_in_background(
         self: &Arc<Self>,
-        may_arrive_late: bool,
+        lost_copies: LostCopies,
         permit: BackgroundPermit<T>,
     ) {
         self.shared.releases.add_abandoned(&self.claim);
         let sent = Arc::clone(self);
         self.runtime.spawn(async move {
-            sent.send_releases(may_arrive_late, permit).await;
+            sent.send_releases(lost_copies, permit).await;
             sent.shared.releases.remove_abandoned(&sent.claim);
         });
     }
@@ -102,11 +101,11 @@ impl<T: Store> SentClaim<T> {
     }
 
     /// Sends up to three releases: at once, after a third of the lease, and at the ceiling.
-    async fn send_releases(&self, may_arrive_late: bool, permit: BackgroundPermit<T>) {
+    async fn send_releases(&self, lost_copies: LostCopies, permit: BackgroundPermit<T>) {
         let Some(first) = self.release_with_retries().await else {
             return;
         };
-        if !may_arrive_late {
+        if lost_copies == LostCopies::None {
             return;
         }
         // Release again even if the first release found the claim. The claim may have been sent
@@ -118,7 +117,9 @@ impl<T: Store> SentClaim<T> {
         };
         // A shutdown does not wait for a claim that has probably never arrived.
         drop(permit);
-        if first == Fenced::Applied || second == Fenced::Applied {
+        // After a grant, the first release finds the granted copy, and not the lost one.
+        let first_found_lost = first == Fenced::Applied && lost_copies == LostCopies::All;
+        if first_found_lost || second == Fenced::Applied {
             return;
         }
         if let Ok(_slot) = self.shared.releases.final_release_slots.try_acquire() {
