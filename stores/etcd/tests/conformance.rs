@@ -6,8 +6,9 @@ pub mod support;
 
 use std::time::Duration;
 
+use mainstay::coordination::NodeId;
 use mainstay::coordination::conformance::{check, check_expiry};
-use mainstay_store_tests::LONG_TTL;
+use mainstay_store_tests::{LATE_WRITES_TTL, LONG_TTL, late_lease_writes};
 
 use support::{TTL, connect, leases, start};
 
@@ -25,6 +26,15 @@ async fn lease_ends_without_renewal() {
 async fn lease_meets_the_contract_with_short_leases() {
     meets_the_contract(TTL).await;
     ends_without_renewal(TTL).await;
+}
+
+#[tokio::test]
+async fn late_lease_write_changes_no_newer_term() {
+    let etcd = start().await;
+    let open = async |name: &str, address| {
+        leases(&connect([address]).await, LATE_WRITES_TTL)(name, NodeId(1))
+    };
+    assert_eq!(late_lease_writes(etcd.address(), open).await, []);
 }
 
 async fn meets_the_contract(ttl: Duration) {

@@ -1,4 +1,4 @@
-//! A proxy between a client and its server that delays, cuts and loses what it forwards.
+//! A proxy between a client and its server that delays, holds, cuts and loses what it forwards.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -7,11 +7,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
+
+use crate::held::{HeldConnection, HeldRequests};
 
 /// A TCP proxy on the loopback interface. Dropping it closes all connections.
 #[derive(Debug)]
@@ -31,6 +33,32 @@ struct Faults {
     /// Each change silences all connections.
     silences: watch::Sender<()>,
     is_frozen: watch::Sender<bool>,
+    hold: Mutex<Option<Hold>>,
+}
+
+/// The order to hold a connection at one of the next requests.
+#[derive(Debug)]
+struct Hold {
+    /// The number of requests that still pass.
+    passed: usize,
+    connection: oneshot::Sender<HeldConnection>,
+}
+
+impl Faults {
+    /// Counts a request, and returns the order if this request is to be held.
+    fn take_hold(&self) -> Option<Hold> {
+        let mut hold = self.hold.lock().expect("no panic");
+        match &mut *hold {
+            Some(Hold {
+                passed: passed @ 1..,
+                ..
+            }) => {
+                *passed -= 1;
+                None
+            }
+            _ => hold.take(),
+        }
+    }
 }
 
 impl Proxy {
@@ -45,6 +73,7 @@ impl Proxy {
             cuts: watch::Sender::new(0),
             silences: watch::Sender::new(()),
             is_frozen: watch::Sender::new(false),
+            hold: Mutex::default(),
         });
         let shared = Arc::clone(&faults);
         let accepts = tokio::spawn(async move {
@@ -98,6 +127,27 @@ impl Proxy {
         self.faults.is_frozen.send_replace(true);
     }
 
+    /// Runs `call`, lets `passed` requests through, and holds the connection of the next one. It
+    /// then drops `call` and closes the client's side, as if the client had given up. Other
+    /// connections work.
+    ///
+    /// Returns `None` if `call` ends first, because it has no further request.
+    pub async fn hold(&self, passed: usize, call: impl Future) -> Option<HeldRequests> {
+        let (connection, held) = oneshot::channel();
+        *self.faults.hold.lock().expect("no panic") = Some(Hold { passed, connection });
+        let held = async {
+            let mut held = held.await.expect("the proxy runs");
+            held.read_rest().await;
+            held
+        };
+        let held = tokio::select! {
+            held = held => Some(held.requests),
+            _ = call => None,
+        };
+        *self.faults.hold.lock().expect("no panic") = None;
+        held
+    }
+
     /// Ends all faults.
     pub fn heal(&self) {
         self.faults.is_frozen.send_replace(false);
@@ -113,41 +163,60 @@ impl Drop for Proxy {
     }
 }
 
-async fn forward(client: TcpStream, server: SocketAddr, faults: Arc<Faults>) {
+async fn forward(mut client: TcpStream, server: SocketAddr, faults: Arc<Faults>) {
     let (mut cut, mut silence) = (faults.cuts.subscribe(), faults.silences.subscribe());
-    let Ok(server) = TcpStream::connect(server).await else {
+    let Ok(mut server) = TcpStream::connect(server).await else {
         return;
     };
     client.set_nodelay(true).ok();
     server.set_nodelay(true).ok();
-    let (mut from_client, mut to_client) = client.into_split();
-    let (mut from_server, mut to_server) = server.into_split();
-    tokio::select! {
-        () = unless_frozen(requests(&mut from_client, &mut to_server), &faults) => {}
-        () = unless_frozen(replies(&mut from_server, &mut to_client, &faults), &faults) => {}
-        _ = silence.changed() => drop(cut.changed().await),
-        _ = cut.changed() => {}
+    let (from_client, to_client) = client.split();
+    let (from_server, to_server) = server.split();
+    let held = tokio::select! {
+        held = unless_frozen(requests(from_client, to_server, &faults), &faults) => held,
+        () = unless_frozen(replies(from_server, to_client, &faults), &faults) => None,
+        _ = silence.changed() => {
+            cut.changed().await.ok();
+            None
+        }
+        _ = cut.changed() => None,
+    };
+    if let Some((hold, bytes)) = held {
+        let requests = HeldRequests { bytes, server };
+        _ = hold.connection.send(HeldConnection { client, requests });
     }
 }
 
 /// Runs `work` to its end, but does not poll it while the proxy is frozen.
-async fn unless_frozen(work: impl Future<Output = ()>, faults: &Faults) {
+async fn unless_frozen<T>(work: impl Future<Output = T>, faults: &Faults) -> T {
     let (mut work, mut is_frozen) = (pin!(work), faults.is_frozen.subscribe());
     loop {
         let is_running = !*is_frozen.borrow_and_update();
         tokio::select! {
             biased;
             _ = is_frozen.changed() => {}
-            () = &mut work, if is_running => return,
+            output = &mut work, if is_running => return output,
         }
     }
 }
 
-async fn requests(from: &mut OwnedReadHalf, to: &mut OwnedWriteHalf) {
-    tokio::io::copy(from, to).await.ok();
+/// Forwards requests until the connection ends, or until one is to be held. Returns that request.
+async fn requests(
+    mut from: ReadHalf<'_>,
+    mut to: WriteHalf<'_>,
+    faults: &Faults,
+) -> Option<(Hold, Vec<u8>)> {
+    let mut buffer = vec![0; 16 * 1024];
+    while let Ok(length @ 1..) = from.read(&mut buffer).await {
+        if let Some(hold) = faults.take_hold() {
+            return Some((hold, buffer[..length].to_vec()));
+        }
+        to.write_all(&buffer[..length]).await.ok()?;
+    }
+    None
 }
 
-async fn replies(from: &mut OwnedReadHalf, to: &mut OwnedWriteHalf, faults: &Faults) {
+async fn replies(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, faults: &Faults) {
     let mut buffer = vec![0; 16 * 1024];
     while let Ok(length @ 1..) = from.read(&mut buffer).await {
         if rand::random_range(0..100) < faults.lost_percent.load(Relaxed) {

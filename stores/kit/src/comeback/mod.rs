@@ -16,7 +16,7 @@ use tokio::runtime;
 use crate::rounds;
 
 pub use load::Part;
-pub use recovery::{Report, SetUp, begin, end, until};
+pub use recovery::{Report, SetUp, begin, end, until, until_ok};
 pub use scenario::{Fault, Situation};
 
 /// Checks the recovery for `scenarios` seeds. It runs `side_by_side` seeds at the same time.

@@ -225,6 +225,17 @@ pub async fn until(mut condition: impl AsyncFnMut() -> bool) {
     }
 }
 
+/// Repeats `attempt` until it succeeds, and returns its value.
+pub async fn until_ok<T, E>(mut attempt: impl AsyncFnMut() -> Result<T, E>) -> T {
+    let mut value = None;
+    until(async || {
+        value = attempt().await.ok();
+        value.is_some()
+    })
+    .await;
+    value.expect("the attempt has succeeded")
+}
+
 /// Returns the operations between two readings, as a multiple of the usual operations.
 ///
 /// It compares by calls and not by time, because a few healthy seconds may have no keyed call.
