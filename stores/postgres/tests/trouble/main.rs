@@ -4,6 +4,7 @@
 mod connections;
 mod drivers;
 mod first_release;
+mod late_writes;
 mod leaders;
 mod pools;
 mod production;
