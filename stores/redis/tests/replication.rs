@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mainstay::Rng;
-use mainstay::idempotency::{Claim, Claimed, Fenced, Owner, Store, Stored};
+use mainstay::idempotency::{Claim, Claimed, Fenced, Owner, Store, StoreKey, Stored};
 use mainstay_redis::{Connection, Error, RedisCluster, RedisConfig, RedisStore};
 use mainstay_store_tests::{Command, Contest, Engine, Proxy, program, redis, rounds};
 use redis::aio::ConnectionManager;
-use redis::cluster::ClusterClient;
+use redis::cluster::{ClusterClient, NodeAddress};
 use redis::cluster_async::ClusterConnection;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -362,4 +362,71 @@ async fn cluster_confirms_the_writes_of_each_node_together() {
         moves.exec_async(&mut admin).await.unwrap();
     }
     claim_at_once(&store).await;
+}
+
+/// Returns a claim whose key has this hash tag, which decides its slot.
+fn tagged_claim(tag: u8) -> Claim {
+    let mut key = [b'-'; 32];
+    key[..3].copy_from_slice(&[b'{', tag, b'}']);
+    Claim {
+        key: StoreKey::from_bytes(key),
+        ..claim()
+    }
+}
+
+/// One write of a batch is redirected. The batch reaches the new node only when the slot of its
+/// other write is moving too, and that key is still on the old node.
+#[tokio::test]
+async fn redirected_batch_does_not_grant_a_finished_key_again() {
+    let nodes = replicated_cluster().await;
+    let (source, target) = (&nodes[0], &nodes[1]);
+    let proxy = Proxy::new(target.server.address()).await;
+    let name = |port| NodeAddress::new("127.0.0.1", port);
+    let via_proxy = (
+        name(target.server.address().port()),
+        name(proxy.address().port()),
+    );
+    let client = ClusterClient::builder([format!("redis://{}/", source.server.address())])
+        .node_address_map([via_proxy].into())
+        .connection_timeout(Duration::from_secs(60));
+    let store = confirming(RedisCluster::open(client.build().unwrap()).await.unwrap()).await;
+    let (finished, finished_slot) = (tagged_claim(b'b'), 3300);
+    let (new, new_slot) = (tagged_claim(b'f'), 3168);
+    let result = Stored::Record("paid".into());
+    confirmed(|| store.claim(&finished)).await;
+    confirmed(|| store.finish(&finished, result.clone())).await;
+
+    let source_id = tell(source, "CLUSTER MYID").await;
+    let target_id = tell(target, "CLUSTER MYID").await;
+    let set_slot = async |node, slot, state: &str, id| {
+        let reply = tell(node, &format!("CLUSTER SETSLOT {slot} {state} {id}")).await;
+        assert_eq!(reply, "OK");
+    };
+    let begin_move = async |slot| {
+        set_slot(target, slot, "IMPORTING", &source_id).await;
+        set_slot(source, slot, "MIGRATING", &target_id).await;
+    };
+    begin_move(new_slot).await;
+    proxy.freeze();
+    let next_move = async {
+        eventually(async || tell(source, "INFO errorstats").await.contains("ASK")).await;
+        set_slot(target, new_slot, "NODE", &target_id).await;
+        set_slot(source, new_slot, "NODE", &target_id).await;
+        begin_move(finished_slot).await;
+        proxy.heal();
+    };
+    let duplicate = Claim {
+        owner: Owner::random(&Rng::thread()),
+        ..finished
+    };
+    let batch = async {
+        tokio::join!(
+            biased;
+            confirmed(|| store.claim(&duplicate)),
+            confirmed(|| store.claim(&new)),
+        )
+    };
+    let (responses, ()) = tokio::join!(batch, next_move);
+    let expected = (Claimed::Done(result), Claimed::Acquired { attempt: 1 });
+    assert_eq!(responses, expected);
 }
