@@ -23,6 +23,7 @@ use crate::{Cluster, SECOND, promoted};
 async fn every_user_recovers_from_a_silent_node() {
     tokio::join!(
         Box::pin(dropped_connection()),
+        Box::pin(dropped_behind_a_load_balancer()),
         Box::pin(frozen_primary()),
         Box::pin(unreachable_primary()),
     );
@@ -50,6 +51,21 @@ async fn dropped_connection() {
     let keys = User::new("dropped, after that thread", Kind::keys(shared));
     keys.until_served().await;
     users.join_all().await;
+}
+
+/// The same, but the nodes announce no host, so only the client can reach them.
+async fn dropped_behind_a_load_balancer() {
+    let cluster = Cluster::start().await;
+    for node in &cluster.nodes {
+        // Redis 6 lacks this setting.
+        let setting = "cluster-preferred-endpoint-type unknown-endpoint";
+        tell(node, &format!("CONFIG SET {setting}")).await;
+    }
+    let users = each_kind("no announced host", || readme(&cluster)).await;
+    let users = serve(users).join_all().await;
+
+    cluster.ways[0].proxy.silence();
+    serve(users).join_all().await;
 }
 
 /// A primary freezes, and its replica takes over. Some users send their first request only then.
