@@ -83,6 +83,11 @@ def migrating(output: str) -> Iterator[Quote]:
         yield Quote("migrating.md", table[0], tolerance=0.1)
 
 
+def outages(output: str) -> Iterator[Quote]:
+    for match in printed(r"(\d+) successes between outages: (\d+), then (\d+) failures", output):
+        yield Quote("decisions/breaker.md", f"| {match[1]} | {match[2]} | {match[3]} |")
+
+
 def quota(output: str) -> Iterator[Quote]:
     [rejected] = numbers("without the layer: +# responses", output)
     yield Quote("measurements/figures.md", f"about {rejected:,.0f} responses with 429", tolerance=0.02)
@@ -105,6 +110,11 @@ def repair(output: str) -> Iterator[Quote]:
     yield Quote("measurements/stores.md", f"a median of {median:,.0f} hashes and tags, and at most {most:,.0f}")
 
 
+def routes(output: str) -> Iterator[Quote]:
+    for row in printed(r"^\| .* % \|$", output):
+        yield Quote("decisions/breaker.md", row[0])
+
+
 def switch(output: str) -> Iterator[Quote]:
     first, second, both = numbers("# and # users, # in both", output)
     yield Quote("measurements/degradation.md", f"{first:,.0f} and {second:,.0f} users; {both:,.0f} in both")
@@ -117,10 +127,12 @@ SOURCES: dict[str, Callable[[str], Iterator[Quote]]] = {
     "fallback": fallback,
     "lost-responses": lost_responses,
     "migrating": migrating,
+    "outages": outages,
     "quota": quota,
     "recovery": recovery,
     "register": register,
     "repair": repair,
+    "routes": routes,
     "switch": switch,
 }
 

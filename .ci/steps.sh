@@ -440,6 +440,8 @@ step_quoted-figures() {
     export MAINSTAY_THOROUGH=1
     quoted balancer "${crate[@]}" --test balance -- --nocapture keys:: tiers::no_get_fails_while
     quoted breaker "${crate[@]}" --test stack -- --nocapture partial_failure
+    quoted outages "${crate[@]}" --test breaker -- --nocapture third_outage
+    quoted routes traffic --nocapture routes::
     quoted cache "${crate[@]}" --test cache -- --nocapture early_refresh_hides real_memory
     quoted switch "${crate[@]}" --test fallback -- --nocapture shares_are
     MAINSTAY_SITUATIONS=200 quoted fallback traffic --nocapture fallback::

@@ -158,10 +158,11 @@
 //! which is all failures since the last success, must meet four conditions.
 //!
 //! 1. **It is too long to be chance.** The streak must be about twenty times as long as the usual
-//!    number of failures between two successes. That average covers about the last 16 successes,
-//!    and takes at most 20 failures from each earlier streak. The streak must be longer while the
-//!    breaker has seen few successes. A streak of 500 is always enough. If the service has never
-//!    failed before, any streak is enough.
+//!    number of failures between two successes. That average covers about the last 16 successes.
+//!    It takes at most 20 failures from a streak that opened the circuit, if at least half of the
+//!    calls before that streak succeeded. Every other streak counts in full. The streak must be
+//!    longer while the breaker has seen few successes. A streak of 500 is always enough. If the
+//!    service has never failed before, any streak is enough.
 //! 2. **Few calls in flight may still succeed.** A call that has already run longer than the
 //!    failures took may be a slow success. The streak needs 50 failures for each such call. This
 //!    condition no longer applies once the streak has lasted one `probe_lease`, or if its latest

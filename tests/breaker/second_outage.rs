@@ -81,6 +81,22 @@ async fn circuit_opens_closes_and_opens_again() {
     }
 }
 
+/// After the first outage, the service no longer counts as one that mostly works. So all failures
+/// of the second outage raise its usual failure rate.
+#[tokio::test(start_paused = true)]
+async fn third_outage_after_few_successes_needs_500_failures() {
+    let mut needed = Vec::new();
+    for successes in [5, 20] {
+        let route = Route::new();
+        route.outage_and(successes).await;
+        let second = route.outage_and(successes).await;
+        let third = route.open().await;
+        println!("{successes} successes between outages: {second}, then {third} failures");
+        needed.push(third);
+    }
+    assert_eq!(needed, [500, 45]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn flapping_service_needs_at_most_500_failures() {
     let route = Route::new();

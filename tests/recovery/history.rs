@@ -23,7 +23,7 @@ const PROBING_CALLS: u32 = 150;
 const KNOWN_LOSSES: [u64; 8] = [
     5_000_389, 5_001_078, 5_001_262, 5_001_296, 5_001_506, 5_001_530, 5_001_877, 5_001_977,
 ];
-const KNOWN_LASTING_LOSSES: [u64; 4] = [5_000_011, 5_000_090, 5_000_167, 5_000_191];
+const KNOWN_LASTING_LOSSES: [u64; 2] = [5_000_090, 5_000_191];
 
 #[derive(Debug)]
 struct Scenario {

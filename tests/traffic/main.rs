@@ -23,6 +23,7 @@ mod optional;
 mod outages;
 #[path = "../support/port.rs"]
 pub mod port;
+mod routes;
 
 use std::fmt::Write as _;
 

@@ -2,7 +2,7 @@
 
 pub(crate) mod clients;
 mod generator;
-mod rng;
+pub(crate) mod rng;
 mod run;
 mod server;
 pub(crate) mod traffic;
