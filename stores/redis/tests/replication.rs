@@ -14,6 +14,7 @@ use mainstay_store_tests::{Command, Contest, Engine, Proxy, program, redis, roun
 use redis::aio::ConnectionManager;
 use redis::cluster::{ClusterClient, NodeAddress};
 use redis::cluster_async::ClusterConnection;
+use redis::cluster_routing::{RoutingInfo, SingleNodeRoutingInfo};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -374,6 +375,53 @@ fn tagged_claim(tag: u8) -> Claim {
     }
 }
 
+/// The slot of [`finished_key`].
+const FINISHED_SLOT: u16 = 3300;
+
+/// Stores a result on the first node. Returns the claim of a duplicate, and that result.
+async fn finished_key(store: &RedisStore<impl Connection>) -> (Claim, Stored) {
+    let first = tagged_claim(b'b');
+    let result = Stored::Record("paid".into());
+    confirmed(|| store.claim(&first)).await;
+    confirmed(|| store.finish(&first, result.clone())).await;
+    let owner = Owner::random(&Rng::thread());
+    (Claim { owner, ..first }, result)
+}
+
+/// Moves slots from the first node to the second, but none of their keys.
+struct Resharding<'a> {
+    source: &'a Engine,
+    target: &'a Engine,
+    source_id: String,
+    target_id: String,
+}
+
+impl<'a> Resharding<'a> {
+    async fn new(nodes: &'a [Engine]) -> Self {
+        Self {
+            source: &nodes[0],
+            target: &nodes[1],
+            source_id: tell(&nodes[0], "CLUSTER MYID").await,
+            target_id: tell(&nodes[1], "CLUSTER MYID").await,
+        }
+    }
+
+    async fn begin_move(&self, slot: u16) {
+        set_slot(self.target, slot, "IMPORTING", &self.source_id).await;
+        set_slot(self.source, slot, "MIGRATING", &self.target_id).await;
+    }
+
+    async fn end_move(&self, slot: u16) {
+        set_slot(self.target, slot, "NODE", &self.target_id).await;
+        set_slot(self.source, slot, "NODE", &self.target_id).await;
+    }
+}
+
+async fn set_slot(node: &Engine, slot: u16, state: &str, id: &str) {
+    let reply = tell(node, &format!("CLUSTER SETSLOT {slot} {state} {id}")).await;
+    assert_eq!(reply, "OK");
+}
+
 /// One write of a batch is redirected. The batch reaches the new node only when the slot of its
 /// other write is moving too, and that key is still on the old node.
 #[tokio::test]
@@ -390,34 +438,17 @@ async fn redirected_batch_does_not_grant_a_finished_key_again() {
         .node_address_map([via_proxy].into())
         .connection_timeout(Duration::from_secs(60));
     let store = confirming(RedisCluster::open(client.build().unwrap()).await.unwrap()).await;
-    let (finished, finished_slot) = (tagged_claim(b'b'), 3300);
+    let (duplicate, result) = finished_key(&store).await;
     let (new, new_slot) = (tagged_claim(b'f'), 3168);
-    let result = Stored::Record("paid".into());
-    confirmed(|| store.claim(&finished)).await;
-    confirmed(|| store.finish(&finished, result.clone())).await;
 
-    let source_id = tell(source, "CLUSTER MYID").await;
-    let target_id = tell(target, "CLUSTER MYID").await;
-    let set_slot = async |node, slot, state: &str, id| {
-        let reply = tell(node, &format!("CLUSTER SETSLOT {slot} {state} {id}")).await;
-        assert_eq!(reply, "OK");
-    };
-    let begin_move = async |slot| {
-        set_slot(target, slot, "IMPORTING", &source_id).await;
-        set_slot(source, slot, "MIGRATING", &target_id).await;
-    };
-    begin_move(new_slot).await;
+    let resharding = Resharding::new(&nodes).await;
+    resharding.begin_move(new_slot).await;
     proxy.freeze();
     let next_move = async {
         eventually(async || tell(source, "INFO errorstats").await.contains("ASK")).await;
-        set_slot(target, new_slot, "NODE", &target_id).await;
-        set_slot(source, new_slot, "NODE", &target_id).await;
-        begin_move(finished_slot).await;
+        resharding.end_move(new_slot).await;
+        resharding.begin_move(FINISHED_SLOT).await;
         proxy.heal();
-    };
-    let duplicate = Claim {
-        owner: Owner::random(&Rng::thread()),
-        ..finished
     };
     let batch = async {
         tokio::join!(
@@ -429,4 +460,32 @@ async fn redirected_batch_does_not_grant_a_finished_key_again() {
     let (responses, ()) = tokio::join!(batch, next_move);
     let expected = (Claimed::Done(result), Claimed::Acquired { attempt: 1 });
     assert_eq!(responses, expected);
+}
+
+/// The client sends `ASKING` as a request of its own, so it can admit any request to that node.
+#[tokio::test]
+async fn stray_asking_does_not_grant_a_finished_key_again() {
+    let nodes = replicated_cluster().await;
+    let resharding = Resharding::new(&nodes).await;
+    let url = format!("redis://{}/", nodes[0].server.address());
+    let mut connection = join(&ClusterClient::new([url]).unwrap()).await;
+    let store = confirming(connection.clone()).await;
+    let (duplicate, result) = finished_key(&store).await;
+
+    // The store routes the batches of a node by its first slot. Only the client learns that this
+    // slot has moved, because the key `06S` is in it.
+    resharding.begin_move(0).await;
+    resharding.end_move(0).await;
+    let mut read = redis::cmd("GET");
+    read.arg("06S").exec_async(&mut connection).await.unwrap();
+    let target = RoutingInfo::SingleNode(SingleNodeRoutingInfo::ByAddress {
+        host: "127.0.0.1".to_owned(),
+        port: nodes[1].server.address().port(),
+    });
+    resharding.begin_move(FINISHED_SLOT).await;
+    let asking = connection.route_command(redis::cmd("ASKING"), target);
+    asking.await.unwrap();
+
+    let response = confirmed(|| store.claim(&duplicate)).await;
+    assert_eq!(response, Claimed::Done(result));
 }
