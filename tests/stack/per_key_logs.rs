@@ -1,15 +1,16 @@
-//! A change of all keys is logged once. A key logs it too only if its settings differ.
+//! A change of all keys is logged once. A key logs only the changes that differ from it.
 
 use std::convert::Infallible;
 
 use http::{Request, Response};
 use mainstay::quota::{QuotaConfig, QuotaLayer, Rate};
-use mainstay::stack::{PerKeyLayer, Registry, Stack, StackHandle};
+use mainstay::stack::{Part, PerKeyLayer, Registry, Stack, StackHandle};
 use mainstay::timeout::TimeoutConfig;
 use serde_json::json;
 use tower::{Layer as _, ServiceExt as _};
 use tracing::Level;
 
+use crate::file::Folder;
 use crate::support::{Events, SECOND};
 
 const HOSTS: [&str; 3] = ["alpha", "beta", "reports"];
@@ -62,23 +63,63 @@ async fn new_key_does_not_log_the_earlier_changes() {
     all.reconfigure(timeout(8)).unwrap();
 
     let events = Events::capture();
-    call(&HOSTS).await;
+    call(&["alpha", "beta"]).await;
     assert_eq!(log(&events), "");
+
+    call(&["reports"]).await;
+    let log = log(&events);
+    assert!(log.contains("limit: 60s -> 8s"), "{log}");
+    assert!(!log.contains("attempts"), "{log}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn new_key_logs_the_settings_of_its_own_table() {
     let registry = Registry::new();
     let (_, call) = hooks(&registry);
-    let keys = json!({ "beta": { "timeout": "1s" } });
-    let file = json!({ "hooks": { "retry": 4, "keys": keys } });
-    registry.apply(file).unwrap();
+    let text = "[hooks]\nretry = 4\n[hooks.keys.beta]\ntimeout = \"1s\"\n";
+    registry.load_quietly(Folder::new().write(text)).unwrap();
 
     let events = Events::capture();
     call(&HOSTS).await;
     let log = log(&events);
-    assert!(log.contains("limit: 5s -> 1s"), "{log}");
-    assert!(log.lines().all(|line| line.contains("beta")), "{log}");
+    assert!(log.contains("name=beta detail=limit: 5s -> 1s"), "{log}");
+    assert_eq!(log.lines().count(), 1, "{log}");
+}
+
+/// The new key applies the file again, which undoes a change through the layer's own handle.
+#[tokio::test(start_paused = true)]
+async fn new_key_logs_its_change_of_a_shared_layer() {
+    let registry = Registry::new();
+    let (all, call) = hooks(&registry);
+    let file = json!({ "hooks": { "quota": { "clients": 2 } } });
+    registry.apply(file).unwrap();
+    let quota = all.parts().iter().find(|it| matches!(it, Part::Quota(_)));
+    let config = QuotaConfig::from(Rate::per_second(100)).clients(5);
+    quota.unwrap().reconfigure(config.into()).unwrap();
+
+    let events = Events::capture();
+    call(&["alpha", "beta"]).await;
+    let log = log(&events);
+    assert!(log.contains("clients: 5 -> 2"), "{log}");
+    assert_eq!(log.lines().count(), 1, "{log}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn table_of_a_key_logs_its_change_of_a_shared_layer() {
+    for is_new in [false, true] {
+        let registry = Registry::new();
+        let (_, call) = hooks(&registry);
+        if !is_new {
+            call(&["beta"]).await;
+        }
+        let events = Events::capture();
+        let keys = json!({ "beta": { "quota": { "clients": 2 } } });
+        let file = json!({ "hooks": { "keys": keys } });
+        registry.apply(file).unwrap();
+        call(&["beta"]).await;
+        let log = log(&events);
+        assert!(log.contains("name=all detail=clients: 1 -> 2"), "{log}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

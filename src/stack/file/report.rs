@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use toml::Value;
 
 use crate::layer::Phase;
-use crate::stack::{Part, StackHandle};
+use crate::stack::StackHandle;
 use crate::sync::Lock;
 use crate::telemetry::{Gauge, Labels, event, minor_event, warning};
 
@@ -93,7 +93,7 @@ impl Differences {
         if self.is_full() {
             return change();
         }
-        let before: Vec<_> = stack.parts().iter().map(Part::config).collect();
+        let before = stack.configs();
         change();
         for ((table, part), old) in stack.layers_with_ids().zip(before) {
             let new = part.config();
