@@ -3,7 +3,9 @@
 use std::fmt::Write as _;
 
 use crate::amounts::{is_thorough, short_or};
-use crate::generated::clients::{ADAPTIVE, BARE, Client, HEDGE, QUOTA, RECOMMENDED, THROTTLE};
+use crate::generated::clients::{
+    ADAPTIVE, BARE, Client, HEDGE, NO_RETRY_OF_TIMEOUTS, QUOTA, RECOMMENDED, THROTTLE,
+};
 use crate::generated::{Compared, FIRST_SEED, LOSS, compare, generate, run};
 
 /// A loss above this many percentage points needs a server that finishes abandoned work.
@@ -47,9 +49,10 @@ fn assert_rarely_loses(compared: &[Compared], percent: usize) -> String {
     for each in &failed {
         let (seed, loss, traffic) = (each.seed, each.losses[0], each.traffic);
         let kind = traffic.kind();
+        let load = each.loads[0];
         writeln!(
             report,
-            "MAINSTAY_SEED={seed}, {kind}: {loss:.1} points in {traffic:?}"
+            "MAINSTAY_SEED={seed}, {kind}: {loss:.1} points at a load of {load:.2} in {traffic:?}"
         )
         .unwrap();
     }
@@ -74,6 +77,14 @@ fn recommended_client_rarely_lowers_the_success_rate() {
             each.seed
         );
     }
+}
+
+#[test]
+fn loss_in_a_long_queue_comes_from_retried_timeouts() {
+    let compared = compare(&[2_001_643], BARE, &[RECOMMENDED, NO_RETRY_OF_TIMEOUTS]);
+    let losses = &compared[0].losses;
+    assert!(losses[0] > LARGE_LOSS, "{losses:?}");
+    assert!(losses[1] <= LOSS, "{losses:?}");
 }
 
 /// Compares the recommended client with and without an optional layer, in a tenth of the scenarios.

@@ -2,11 +2,11 @@
 
 use crate::generated::clients::{BARE, Client, RECOMMENDED, THROTTLE};
 use crate::generated::traffic::{Arrivals, Failure, Incident, Patience, Trouble};
-use crate::generated::{LOSS, Traffic, losses};
+use crate::generated::{Compared, LOSS, Traffic};
 
 #[track_caller]
 fn assert_keeps_success_rate_against(base: Client, client: Client, traffic: Traffic) {
-    let loss = losses(&traffic, 0, base, &[client])[0];
+    let loss = Compared::new(traffic, 0, base, &[client]).losses[0];
     assert!(loss <= LOSS, "{loss:.1} points in {traffic:?}");
 }
 

@@ -21,6 +21,7 @@ mod duplicates;
 #[allow(dead_code, reason = "the tests use the rest")]
 #[path = "../../../tests/traffic/generated/mod.rs"]
 mod generated;
+mod http_peers;
 mod isolation;
 mod jitter;
 #[allow(dead_code, unused_imports, reason = "the tests use the rest")]

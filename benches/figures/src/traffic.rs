@@ -1,57 +1,117 @@
-//! Sends ordinary traffic through the stacks of this crate and of others, each with its defaults.
+//! Sends ordinary traffic through the stacks of this crate and of others.
 //!
 //! The scenarios are those of `tests/traffic`: the named ones, and those that it generates from
 //! seeds.
 
-use std::cell::OnceCell;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::fmt::Write as _;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use http::StatusCode;
-use mainstay::Rng;
-use seatbelt::breaker::Breaker;
-use seatbelt::retry::Retry;
-use seatbelt::timeout::Timeout;
-use seatbelt::{RecoveryInfo, ResilienceContext};
-use tick::Clock;
-use tower::{BoxError, Layer as _, ServiceBuilder, ServiceExt as _, service_fn};
-use tower_resilience::bulkhead::BulkheadLayer;
-use tower_resilience::circuitbreaker::CircuitBreakerLayer;
-use tower_resilience::retry::RetryLayer;
-use tower_resilience::timelimiter::TimeLimiterLayer;
-
-use crate::generated::clients::{ADAPTIVE, BARE, Client, HEDGE, QUOTA, RECOMMENDED, THROTTLE};
-use crate::generated::{self, Compared, FIRST_SEED, LOSS};
+use crate::generated::clients::{
+    ADAPTIVE, BARE, Client, HEDGE, NO_RETRY_OF_TIMEOUTS, QUOTA, RECOMMENDED, THROTTLE,
+};
+use crate::generated::traffic::Arrivals;
+use crate::generated::{self, Compared, FIRST_SEED, LOSS, Traffic};
+use crate::http_peers::{Settings, Threshold, seatbelt, tower_resilience};
 use crate::lab::stacks::{self, Stack};
-use crate::lab::{self, Remote, Report, Request, Response};
+use crate::lab::{self, Report};
 use crate::page::PageTable;
 use crate::sim::Done;
-use crate::virtual_clock::Virtual;
 
-const NAMES: [&str; 4] = ["timeout only", "mainstay", "tower-resilience", "seatbelt"];
+const OUR_THRESHOLD: Settings = Settings::with(Threshold::Ours);
+const NO_BREAKER: Settings = Settings::with(Threshold::NoBreaker);
 
-const STACKS: [Stack; 4] = [
-    stacks::BARE,
-    stacks::RECOMMENDED,
-    Stack {
-        client: |remote, _| tower_resilience(remote, LIMIT),
-        server: |handler| handler,
-    },
-    Stack {
-        client: |remote, rng| seatbelt(remote, LIMIT, &rng),
-        server: |handler| handler,
-    },
+/// The stacks of the named scenarios.
+const STACKS: [(&str, Stack); 6] = [
+    ("timeout only", stacks::BARE),
+    ("mainstay", stacks::RECOMMENDED),
+    (
+        "tower-resilience",
+        only_client(|remote, _| tower_resilience(remote, LIMIT, Settings::DEFAULT)),
+    ),
+    (
+        "tower-resilience at 90 %",
+        only_client(|remote, _| tower_resilience(remote, LIMIT, OUR_THRESHOLD)),
+    ),
+    (
+        "seatbelt",
+        only_client(|remote, rng| seatbelt(remote, LIMIT, Settings::DEFAULT, &rng)),
+    ),
+    (
+        "seatbelt at 90 %",
+        only_client(|remote, rng| seatbelt(remote, LIMIT, OUR_THRESHOLD, &rng)),
+    ),
 ];
 
-/// The clients of generated scenarios, in the order of their [`NAMES`].
-const CLIENTS: [Client; 3] = [
-    RECOMMENDED,
-    |remote, traffic, _| tower_resilience(remote, Duration::from_secs_f64(traffic.timeout)),
-    |remote, traffic, rng| seatbelt(remote, Duration::from_secs_f64(traffic.timeout), &rng),
+const fn only_client(client: fn(lab::Remote, mainstay::Rng) -> lab::Remote) -> Stack {
+    Stack {
+        client,
+        server: |handler| handler,
+    }
+}
+
+/// Returns the [`Client`] of a peer with these settings.
+macro_rules! peer {
+    (tower_resilience, $settings:expr) => {
+        |remote, traffic, _| tower_resilience(remote, timeout(traffic), $settings)
+    };
+    (seatbelt, $settings:expr) => {
+        |remote, traffic, rng| seatbelt(remote, timeout(traffic), $settings, &rng)
+    };
+}
+
+fn timeout(traffic: &Traffic) -> Duration {
+    Duration::from_secs_f64(traffic.timeout)
+}
+
+/// [`RECOMMENDED`] without its preset, which it chooses by the arrivals.
+const DEFAULT: Client = |remote, traffic, rng| {
+    let steady = Traffic {
+        arrivals: Arrivals::Steady(1.0),
+        ..*traffic
+    };
+    RECOMMENDED(remote, &steady, rng)
+};
+
+/// The columns of the generated scenarios.
+const CLIENTS: [(&str, Client); 6] = [
+    ("mainstay", DEFAULT),
+    ("mainstay with `Preset::Batch`", RECOMMENDED),
+    (
+        "tower-resilience",
+        peer!(tower_resilience, Settings::DEFAULT),
+    ),
+    (
+        "tower-resilience at 90 %",
+        peer!(tower_resilience, OUR_THRESHOLD),
+    ),
+    ("seatbelt", peer!(seatbelt, Settings::DEFAULT)),
+    ("seatbelt at 90 %", peer!(seatbelt, OUR_THRESHOLD)),
+];
+
+/// The position of [`RECOMMENDED`] in [`CLIENTS`].
+const RECOMMENDED_COLUMN: usize = 1;
+
+/// Clients with one further change, which shows the effect of that setting.
+const VARIANTS: [(&str, Client); 5] = [
+    (
+        "mainstay with `Preset::Batch`, and no retry after a timeout",
+        NO_RETRY_OF_TIMEOUTS,
+    ),
+    (
+        "tower-resilience at 90 %, which also retries POSTs",
+        peer!(tower_resilience, OUR_THRESHOLD.retrying_posts()),
+    ),
+    (
+        "tower-resilience without a breaker",
+        peer!(tower_resilience, NO_BREAKER),
+    ),
+    (
+        "seatbelt at 90 %, which also retries POSTs",
+        peer!(seatbelt, OUR_THRESHOLD.retrying_posts()),
+    ),
+    ("seatbelt without a breaker", peer!(seatbelt, NO_BREAKER)),
 ];
 
 const OPTIONAL: [(&str, Client); 4] = [
@@ -69,110 +129,16 @@ const LARGE_LOSS: f64 = 10.0;
 /// The timeout of every stack in the named scenarios.
 const LIMIT: Duration = Duration::from_secs(1);
 
-/// A response that HTTP users regard as a failure. The other crates look only at errors.
-#[derive(Debug)]
-struct Failed(StatusCode);
-
-impl fmt::Display for Failed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
-    }
-}
-
-impl std::error::Error for Failed {}
-
-fn to_error(response: Response) -> Result<Response, BoxError> {
-    match response.status() {
-        status if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
-            Err(Failed(status).into())
-        }
-        _ => Ok(response),
-    }
-}
-
-fn to_response(result: Result<Response, BoxError>) -> Result<Response, BoxError> {
-    result.or_else(|error| {
-        let Failed(status) = *error.downcast::<Failed>()?;
-        let mut response = Response::default();
-        *response.status_mut() = status;
-        Ok(response)
-    })
-}
-
-/// Both libraries read the clock of the standard library. From here to the end of the thread, it
-/// follows tokio's clock.
-fn use_virtual_clock() {
-    thread_local! {
-        static CLOCK: OnceCell<Virtual> = const { OnceCell::new() };
-    }
-    CLOCK.with(|clock| {
-        let _ = clock.get_or_init(Virtual::begin);
-    });
-}
-
-fn tower_resilience(remote: Remote, limit: Duration) -> Remote {
-    use_virtual_clock();
-    let bulkhead = BulkheadLayer::builder().build();
-    let breaker = CircuitBreakerLayer::builder().build();
-    let timeout = TimeLimiterLayer::builder().timeout_duration(limit).build();
-    let attempt = timeout.layer(remote.map_result(|result| result.and_then(to_error)));
-    let attempt = breaker.expect("the defaults are valid").layer(attempt);
-    let calls = RetryLayer::<Request, Response, _>::builder()
-        .build()
-        .layer(attempt.map_err(BoxError::from));
-    let calls = bulkhead.expect("the defaults are valid").layer(calls);
-    calls
-        .map_err(BoxError::from)
-        .map_result(to_response)
-        .boxed_clone()
-}
-
-fn seatbelt(remote: Remote, limit: Duration, rng: &Rng) -> Remote {
-    use_virtual_clock();
-    // seatbelt takes its jitter and its probes from this thread-local generator.
-    fastrand::seed(rng.bits());
-    let context = ResilienceContext::<Request, Result<Response, BoxError>>::new(Clock::new_tokio());
-    let recovery = |result: &Result<Response, BoxError>| match result {
-        Ok(_) => RecoveryInfo::never(),
-        Err(_) => RecoveryInfo::retry(),
-    };
-    let layers = ServiceBuilder::new()
-        .layer(
-            Retry::layer("peer", &context)
-                .clone_input()
-                .recovery_with(move |result, _| recovery(result)),
-        )
-        .layer(
-            Breaker::layer("peer", &context)
-                .recovery_with(move |result, _| recovery(result))
-                .rejected_input_error(|_, _| BoxError::from("rejected")),
-        )
-        .layer(
-            Timeout::layer("peer", &context)
-                .timeout(limit)
-                .timeout_error(|_| BoxError::from("timed out")),
-        );
-    // seatbelt requires a service that is `Sync`.
-    let remote = Arc::new(Mutex::new(remote));
-    let attempt = service_fn(move |request| {
-        let remote = remote.lock().expect("no panic").clone();
-        async move { to_error(remote.oneshot(request).await?) }
-    });
-    layers
-        .service(attempt)
-        .map_result(to_response)
-        .boxed_clone()
-}
-
 /// Writes `traffic.csv`, and the table of the named scenarios.
 pub fn draw(folder: &Path) -> Done {
     let scenarios = lab::all();
-    let runs = lab::run_all(&scenarios, &STACKS);
+    let names = STACKS.map(|(name, _)| name);
+    let runs = lab::run_all(&scenarios, &STACKS.map(|(_, stack)| stack));
     let mut csv = String::from("scenario,stack,success_percent,p50_ms,p99_ms,load,recovery_s\n");
-    let mut table = PageTable::new(&format!("Scenario | {}", NAMES.join(" | ")));
+    let mut table = PageTable::new(&format!("Scenario | {}", names.join(" | ")));
     for (scenario, reports) in scenarios.iter().zip(&runs) {
         table.row(scenario.name, reports.iter().map(named_cell));
-        for (name, report) in NAMES.iter().zip(reports) {
+        for (name, report) in names.iter().zip(reports) {
             let recovery = report.recovery().map(|seconds| seconds.to_string());
             writeln!(
                 csv,
@@ -203,29 +169,37 @@ fn named_cell(report: &Report) -> String {
 /// Writes `generated.csv`, and the tables of the generated scenarios.
 pub fn draw_generated(folder: &Path) -> Done {
     let seeds: Vec<_> = (FIRST_SEED..FIRST_SEED + SCENARIOS).collect();
-    let compared = generated::compare(&seeds, BARE, &CLIENTS);
-    write_losses(&folder.join("generated.csv"), &NAMES[1..], &compared)?;
+    let (names, clients): (Vec<_>, Vec<_>) = CLIENTS.into_iter().chain(VARIANTS).unzip();
+    let compared = generated::compare(&seeds, BARE, &clients);
+    write_losses(&folder.join("generated.csv"), &names, &compared)?;
 
     let mut kinds = BTreeMap::<_, Vec<_>>::new();
     for each in &compared {
         kinds.entry(each.traffic.kind()).or_default().push(each);
     }
     let kinds = kinds.into_iter().map(|(kind, of)| (kind.to_string(), of));
-    let all = ("**all**".to_owned(), compared.iter().collect());
-    let mut table = PageTable::new(&format!("Kind | Scenarios | {}", NAMES[1..].join(" | ")));
-    for (kind, scenarios) in kinds.chain([all]) {
+    let all: Vec<_> = compared.iter().collect();
+    let columns = names[..CLIENTS.len()].join(" | ");
+    let mut table = PageTable::new(&format!("Kind | Scenarios | {columns}"));
+    for (kind, scenarios) in kinds.chain([("**all**".to_owned(), all.clone())]) {
         let cells = (0..CLIENTS.len()).map(|client| generated_cell(&scenarios, client));
         table.row(&format!("{kind} | {}", scenarios.len()), cells);
     }
     table.write(folder, "generated")?;
 
+    let mut table = PageTable::new("Client | All scenarios");
+    for (client, name) in names.iter().enumerate().skip(CLIENTS.len()) {
+        table.row(name, [generated_cell(&all, client)]);
+    }
+    table.write(folder, "generated, variants")?;
+
     let mut table = PageTable::new("Seed | Kind | Loss (points)");
-    for each in compared.iter().filter(|each| each.losses[0] > LARGE_LOSS) {
-        let cells = [
-            each.traffic.kind().to_string(),
-            format!("{:.0}", each.losses[0]),
-        ];
-        table.row(&each.seed.to_string(), cells);
+    for each in &compared {
+        let loss = each.losses[RECOMMENDED_COLUMN];
+        if loss > LARGE_LOSS {
+            let cells = [each.traffic.kind().to_string(), format!("{loss:.0}")];
+            table.row(&each.seed.to_string(), cells);
+        }
     }
     table.write(folder, "generated, large losses")
 }
@@ -239,7 +213,7 @@ pub fn draw_optional(folder: &Path) -> Done {
     write_losses(&folder.join("optional.csv"), &names, &compared)?;
 
     let scenarios: Vec<_> = compared.iter().collect();
-    let mut table = PageTable::new("Layer | Losses and mean gain | Largest loss (points)");
+    let mut table = PageTable::new("Layer | Losses, mean gain and load | Largest loss (points)");
     for (client, name) in names.into_iter().enumerate() {
         let losses = compared.iter().map(|each| each.losses[client]);
         let largest = format!("{:.0}", losses.fold(0.0, f64::max));
@@ -249,7 +223,7 @@ pub fn draw_optional(folder: &Path) -> Done {
 }
 
 fn write_losses(path: &Path, clients: &[&str], compared: &[Compared]) -> Done {
-    let mut csv = format!("seed,kind,{}\n", clients.join(","));
+    let mut csv = format!("seed,kind,\"{}\"\n", clients.join("\",\""));
     for each in compared {
         write!(csv, "{},{:?}", each.seed, each.traffic.kind())?;
         for loss in &each.losses {
@@ -260,10 +234,17 @@ fn write_losses(path: &Path, clients: &[&str], compared: &[Compared]) -> Done {
     Ok(std::fs::write(path, csv)?)
 }
 
-/// Formats the number of losses of one client, the number of its large losses, and its mean gain.
+/// Formats the number of losses of one client, the number of its large losses, its mean gain and
+/// its mean load.
 fn generated_cell(scenarios: &[&Compared], client: usize) -> String {
+    let count = scenarios.len() as f64;
     let losses = || scenarios.iter().map(|each| each.losses[client]);
     let over = |points| losses().filter(|loss| *loss > points).count();
-    let gain = -losses().sum::<f64>() / scenarios.len() as f64;
-    format!("{} ({}), {gain:+.1}", over(LOSS), over(LARGE_LOSS))
+    let gain = -losses().sum::<f64>() / count;
+    let load = scenarios.iter().map(|each| each.loads[client]).sum::<f64>() / count;
+    format!(
+        "{} ({}), {gain:+.1}, {load:.2}",
+        over(LOSS),
+        over(LARGE_LOSS)
+    )
 }

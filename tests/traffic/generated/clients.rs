@@ -6,10 +6,11 @@ use bytes::Bytes;
 use http::Response;
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::hedge::HedgeConfig;
+use mainstay::http::ByStatus;
 use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::stack::{Preset, Stack};
 use mainstay::throttle::ThrottleConfig;
-use mainstay::{Rng, fallback};
+use mainstay::{Classify, Failure, Kind, Outcome, Rejection, Rng, StackError, fallback};
 use tower::ServiceExt;
 
 use super::{Remote, Traffic};
@@ -63,3 +64,19 @@ pub(crate) const THROTTLE: Client = client!(|stack| stack.throttle(ThrottleConfi
 /// [`RECOMMENDED`] with a fallback that responds with 200.
 pub(crate) const FALLBACK: Client =
     client!(|stack| { stack.fallback(fallback::value(Response::new(""))) });
+
+/// [`RECOMMENDED`] with the classifier of `docs/retry.md` that does not retry a timeout.
+pub(crate) const NO_RETRY_OF_TIMEOUTS: Client =
+    client!(|stack| stack.map_retry(|retry| retry.classify(NoTimeouts)));
+
+#[derive(Clone)]
+struct NoTimeouts;
+
+impl<B, E: StackError + 'static> Classify<Response<B>, E> for NoTimeouts {
+    fn classify(&self, result: Result<&Response<B>, &E>) -> Outcome {
+        match result.err().and_then(E::rejection).map(Rejection::kind) {
+            Some(Kind::Timeout) => Outcome::Failure(Failure::permanent()),
+            _ => ByStatus.classify(result),
+        }
+    }
+}

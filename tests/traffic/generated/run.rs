@@ -20,6 +20,8 @@ use super::{Remote, Request, in_virtual_time};
 pub(crate) struct CallCounts {
     pub(crate) calls: u32,
     pub(crate) answered: u32,
+    /// The requests that reached the service.
+    pub(crate) received: u32,
     /// The requests that reached the service during an incident.
     pub(crate) requests_in_trouble: u32,
     /// A hash of all requests that reached the service, with their times.
@@ -34,6 +36,11 @@ impl CallCounts {
     /// Returns the percentage of calls that succeeded.
     pub(crate) fn answered(&self) -> f64 {
         100.0 * f64::from(self.answered) / f64::from(self.calls.max(1))
+    }
+
+    /// Returns the requests that the service received for each call.
+    pub(crate) fn load(&self) -> f64 {
+        f64::from(self.received) / f64::from(self.calls.max(1))
     }
 }
 
@@ -55,6 +62,7 @@ pub(crate) fn run(traffic: &Traffic, seed: u64, client: Client) -> CallCounts {
         clients.join_all().await;
         let counts = *run.counts.lock().expect("no call panicked");
         CallCounts {
+            received: run.server.received(),
             requests_in_trouble: run.server.requests_in_trouble(),
             requests: run.server.requests(),
             ..counts

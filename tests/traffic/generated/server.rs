@@ -35,6 +35,7 @@ pub(crate) struct Server {
 #[derive(Default)]
 struct Seen {
     attempts: HashMap<u64, u64>,
+    after_warm_up: u32,
     in_trouble: u32,
     requests: DefaultHasher,
     /// The current period of the rate limit, and its requests.
@@ -69,6 +70,11 @@ impl Server {
             }
         })
         .boxed_clone()
+    }
+
+    /// Returns the number of requests that arrived after the warm-up.
+    pub(crate) fn received(&self) -> u32 {
+        self.seen.lock().expect("no panic").after_warm_up
     }
 
     /// Returns the number of requests that arrived during an incident.
@@ -148,6 +154,7 @@ impl Server {
     /// Returns the number of this attempt, from 1.
     fn count_attempt(&self, item: Item, is_in_trouble: bool) -> u64 {
         let mut seen = self.seen.lock().expect("no panic");
+        seen.after_warm_up += u32::from(self.now() >= 0.0);
         seen.in_trouble += u32::from(is_in_trouble);
         (item.id, self.began.elapsed()).hash(&mut seen.requests);
         let attempts = seen.attempts.entry(item.id).or_default();
