@@ -246,6 +246,7 @@ pub mod benchmarks {}
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#the-order]: crate::guide::clients#the-order",
+    doc = "[decisions/breaker.md#services-that-partly-work]: crate::guide::elsewhere#docs-decisions-breaker-md",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
     doc = "[idempotency.md#responses]: crate::guide::idempotency#responses",
@@ -322,6 +323,7 @@ pub mod caching {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md]: crate::guide::any_service",
+    doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
     doc = "[batching.md]: crate::guide::batching",
     doc = "[decisions/breaker.md]: crate::guide::elsewhere#docs-decisions-breaker-md",
@@ -340,6 +342,7 @@ pub mod caching {}
         doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
     ),
     doc = "[kubernetes/README.md]: crate::guide::elsewhere#stores-kubernetes-readme-md",
+    doc = "[measurements/figures.md#the-other-crates]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[migrating.md]: crate::guide::migrating",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
     cfg_attr(
@@ -699,6 +702,7 @@ pub mod limits {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md#requests-with-an-idempotency-key]: crate::guide::breaker#requests-with-an-idempotency-key",
@@ -799,6 +803,7 @@ pub mod releasing {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
@@ -817,6 +822,7 @@ pub mod releasing {}
         doc = "[mainstay::retry]: crate::guide::features"
     ),
     doc = "[mainstay::retry]: crate::retry",
+    doc = "[measurements/figures.md#where-mainstay-loses]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[tracing.md]: crate::guide::tracing",

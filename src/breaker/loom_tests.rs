@@ -88,7 +88,7 @@ fn loom_concurrent_calls_start_one_probe() {
                 // is known.
                 assert_eq!(rejected.retry_after, Some(SECOND));
             }
-            // The permit belongs to a call that hangs.
+            // The probe is never ended, so it keeps its slot and the other call is rejected.
             admission.is_ok()
         };
         let other = Arc::clone(&circuit);

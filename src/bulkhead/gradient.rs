@@ -57,8 +57,8 @@ const STARTUP_QUEUE_RATIO: f64 = 1.5;
 /// An experiment with a lower limit ends when the calls in flight have fallen to this share of
 /// their earlier number. If calls were queueing, they are clearly faster by then.
 const EXPERIMENT_END_SHARE: f64 = 0.65;
-/// Without a sign of a queue, an experiment with a lower limit needs this many calls since the last
-/// experiment, for each call in flight. Experiments then reject less than 1 % of all calls.
+/// The number of calls between two experiments with a lower limit, as a multiple of the calls in
+/// flight. It applies if nothing suggests a queue. Experiments then reject under 1 % of all calls.
 const CALLS_PER_EXPERIMENT: f64 = 600.0;
 /// A stable limit grows by this share of its square root per window, half as much as in Netflix's
 /// algorithm. Otherwise a service whose latency is just at [`TARGET_LATENCY_RATIO`] would keep a

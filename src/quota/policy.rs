@@ -264,7 +264,7 @@ impl Policy {
         }
     }
 
-    /// Returns true if replacing this state with a new one would not allow any more calls.
+    /// Returns true if this state restricts calls no more than a new one, so it can be dropped.
     pub(super) fn is_evictable(&mut self, now: Instant) -> bool {
         self.advance(now);
         let named = self

@@ -18,7 +18,7 @@ pub(super) struct Bucket {
 
 #[derive(Debug)]
 struct State {
-    /// The limits in which all times are measured.
+    /// The limits for which `arrivals` was computed. New settings require a conversion.
     limits: Arc<Limits>,
     arrivals: Arrivals,
     /// Only for a shared limit.

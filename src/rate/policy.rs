@@ -153,7 +153,8 @@ impl Limits {
     }
 
     /// Like [`admit`](Self::admit), for one of `shares` equal parts of the limits. A call that is
-    /// larger than the burst of that part passes when the limit is full, and leaves a debt.
+    /// larger than the burst of that part passes only if that whole burst is unused. Later calls
+    /// then wait until its excess has been refilled too.
     #[inline]
     pub(super) fn admit_share(
         &self,

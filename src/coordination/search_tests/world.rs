@@ -257,8 +257,8 @@ impl World {
                     // The proposer gives up without a message. This is the same as if the reply was
                     // lost.
                     || (after.awaited_replies.is_none() && is_silent)
-                    // A higher ballot or token is already covered by the burst that starts with
-                    // this reply.
+                    // This reply reveals a higher ballot or token. The search also tries it as the
+                    // first reply of a burst, which covers this case.
                     || (bursts && has_learned && burst.count > 0)
                 {
                     continue;
