@@ -127,6 +127,25 @@ async fn call_that_waited_in_a_queue_sends_the_time_left() {
     assert_eq!(first.unwrap_err().code(), Code::Unavailable);
 }
 
+/// A server's deadline layer attaches the deadline to the request, and sets it for the handler.
+#[tokio::test(start_paused = true)]
+async fn forwarded_request_sends_the_deadline_of_its_caller() {
+    let (channel, attempts) = serve(|_| (Duration::ZERO, Code::Ok));
+    let bulkhead = BulkheadLayer::grpc("kit", 1).unwrap();
+    let channel = TonicChannel::new(grpc::channel(bulkhead).layer(channel));
+    for (is_forwarded, expected) in [(true, 500 * MS), (false, LIMIT)] {
+        let deadline = Deadline::within(500 * MS);
+        let mut request = Request::new(Bytes::new());
+        if is_forwarded {
+            deadline.attach(request.extensions_mut());
+        }
+        deadline.scope(send(&channel, request)).await.unwrap();
+        let (_, timeout) = attempts.lock().unwrap().pop().unwrap();
+        let sent = Format::GRPC_TIMEOUT.parse(timeout.as_bytes());
+        assert_eq!(sent, Some(expected), "forwarded: {is_forwarded}");
+    }
+}
+
 /// One permit serves 25 calls in 10 s, and 50 calls arrive.
 #[tokio::test(start_paused = true)]
 async fn overloaded_queue_needs_a_wait_below_the_limit() {

@@ -321,3 +321,16 @@ fn setting_out_of_range_is_named() {
         assert_eq!(config.validate().unwrap_err().field(), field);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_a_burst_of_one_keeps_the_count_after_a_pause() {
+    let rate = Rate::per_second(10);
+    for (rate, expected) in [(rate, 19), (rate.burst(1), 10)] {
+        let model = Model::new(QuotaConfig::default().requests([rate]));
+        let mut in_first_second = 0;
+        while model.call(0, 0).await.unwrap() < 1000 {
+            in_first_second += 1;
+        }
+        assert_eq!(in_first_second, expected, "{rate:?}");
+    }
+}
