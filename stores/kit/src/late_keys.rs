@@ -57,7 +57,8 @@ pub async fn late_key_writes<S: Store>(
     server: SocketAddr,
     open: impl AsyncFn(SocketAddr) -> S,
 ) -> Vec<(KeyWrite, NewerWrite)> {
-    use {KeyWrite::*, NewerWrite::*};
+    use KeyWrite::{Claim, EndLease, Finish, Purge, Release, Renew};
+    use NewerWrite::{OtherClaim, OtherFinish, OtherLeaseEnded, OwnFinish, OwnRelease, Takeover};
 
     let keys = Keys { server, open };
     let mut cases = Vec::new();

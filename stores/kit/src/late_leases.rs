@@ -44,7 +44,8 @@ pub async fn late_lease_writes<L: LeaseStore>(
     server: SocketAddr,
     open: impl AsyncFn(&str, SocketAddr) -> L,
 ) -> Vec<(LeaseWrite, NewerTerm)> {
-    use {LeaseWrite::*, NewerTerm::*};
+    use LeaseWrite::{Acquire, Release, Renew};
+    use NewerTerm::{Other, OtherEnded, Own, OwnEnded};
 
     let locks = Locks { server, open };
     assert!(locks.late_release_arrives().await, "nothing was delivered");
