@@ -75,7 +75,8 @@ def fallback(output: str) -> Iterator[Quote]:
 
 def lost_responses(output: str) -> Iterator[Quote]:
     *_, twice = numbers("^charged again +#", output)
-    yield Quote("measurements/degradation.md", f"{twice:.0f} if it is retried regardless")
+    # The payments run concurrently over real sockets, so their order varies.
+    yield Quote("measurements/degradation.md", f"about {twice:.0f} if it is retried regardless", tolerance=0.01)
 
 
 def migrating(output: str) -> Iterator[Quote]:
