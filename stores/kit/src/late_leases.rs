@@ -68,7 +68,7 @@ struct Delayed<L> {
     name: String,
     node: L,
     held: HeldRequests,
-    _proxy: Proxy,
+    proxy: Proxy,
 }
 
 impl<L: LeaseStore, O: AsyncFn(&str, SocketAddr) -> L> Locks<O> {
@@ -94,7 +94,7 @@ impl<L: LeaseStore, O: AsyncFn(&str, SocketAddr) -> L> Locks<O> {
             name,
             node,
             held,
-            _proxy: proxy,
+            proxy,
         })
     }
 
@@ -103,6 +103,9 @@ impl<L: LeaseStore, O: AsyncFn(&str, SocketAddr) -> L> Locks<O> {
     async fn late_release_arrives(&self) -> bool {
         let mut passed = 0;
         while let Some(delayed) = self.delay(LeaseWrite::Release, passed).await {
+            // The node may retry its release on a new connection. Only the held request may free
+            // the lock.
+            delayed.proxy.freeze();
             let mut rival = (self.open)(&delayed.name, self.server).await;
             let was_taken = is_taken(&mut rival).await;
             delayed.held.deliver().await;
