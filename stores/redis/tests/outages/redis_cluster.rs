@@ -78,6 +78,7 @@ async fn frozen_primary() {
         open(readme(&cluster).connection_timeout(SECOND * 5)),
         open(cluster.client(1).response_timeout(SECOND * 2)),
     );
+    connect_to_other_primaries(one_listed.clone()).await;
     users.push(User::new("frozen, no timeout", Kind::keys(untimed)));
     early.push(User::new("early, long timeout", Kind::keys(patient)));
     users.push(User::new("frozen, one listed", Kind::keys(one_listed)));
@@ -138,6 +139,15 @@ async fn open(client: ClusterClientBuilder) -> RedisCluster {
         }
     }
     panic!("no connection to the cluster");
+}
+
+/// Reads a key of the second and of the third primary. On a busy machine, a new connection can lack
+/// these nodes. The client then cannot recover if its only listed node hangs.
+async fn connect_to_other_primaries(mut connection: RedisCluster) {
+    for key in ["mainstay:{c}", "mainstay:{a}"] {
+        let read = redis::Cmd::hget(key, "v");
+        eventually(async || read.exec_async(&mut connection).await.is_ok()).await;
+    }
 }
 
 /// The hash tag puts all keys into slot 3300.
