@@ -106,10 +106,9 @@ impl<L: LeaseStore, O: AsyncFn(&str, SocketAddr) -> L> Locks<O> {
             // The node may retry its release on a new connection. Only the held request may free
             // the lock.
             delayed.proxy.freeze();
-            let mut rival = (self.open)(&delayed.name, self.server).await;
-            let was_taken = is_taken(&mut rival).await;
+            let was_taken = self.is_taken(&delayed.name).await;
             delayed.held.deliver().await;
-            if was_taken && !is_taken(&mut rival).await {
+            if was_taken && !self.is_taken(&delayed.name).await {
                 return true;
             }
             passed += 1;
@@ -145,25 +144,26 @@ impl<L: LeaseStore, O: AsyncFn(&str, SocketAddr) -> L> Locks<O> {
 
         delayed.held.deliver().await;
 
-        let mut rival = (self.open)(&delayed.name, self.server).await;
-        let is_taken = is_taken(&mut rival).await;
+        let is_taken = self.is_taken(&delayed.name).await;
         if has_ended {
             return !is_taken;
         }
         is_taken && leader.renew().await.is_ok_and(|grant| grant.token == token)
     }
+
+    /// Tries to acquire the lock, until the server responds. Each call uses a new node, because a
+    /// Kubernetes lease that has seen the holder skips one attempt after the release.
+    async fn is_taken(&self, name: &str) -> bool {
+        let mut rival = (self.open)(name, self.server).await;
+        until_ok(async || match rival.acquire(None).await {
+            Ok(_) => Ok(false),
+            Err(AcquireError::Taken { .. }) => Ok(true),
+            Err(error) => Err(error),
+        })
+        .await
+    }
 }
 
 async fn acquire(node: &mut impl LeaseStore) -> FencingToken {
     until_ok(async || node.acquire(None).await).await.token
-}
-
-/// Tries to acquire the lock, until the server responds.
-async fn is_taken(rival: &mut impl LeaseStore) -> bool {
-    until_ok(async || match rival.acquire(None).await {
-        Ok(_) => Ok(false),
-        Err(AcquireError::Taken { .. }) => Ok(true),
-        Err(error) => Err(error),
-    })
-    .await
 }
