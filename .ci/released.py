@@ -29,7 +29,18 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-COMMITS = ["e7b6902", "1717dc2", "fa59e563", "3685f7a6", "07f36969", "544527b9", "76d81a51", "128c2600", "a33ed12d"]
+COMMITS = [
+    "e7b6902",
+    "1717dc2",
+    "fa59e563",
+    "3685f7a6",
+    "07f36969",
+    "544527b9",
+    "76d81a51",
+    "128c2600",
+    "a33ed12d",
+    "402ba40a",
+]
 # Only these commits' tests run. They extend the tests of earlier releases, and each set takes a quarter of an hour.
 WITH_TESTS = COMMITS[-2:]
 GROUPS = {"newest": COMMITS[-1:], "older": COMMITS[:-2]}
