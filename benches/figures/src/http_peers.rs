@@ -1,4 +1,4 @@
-//! The clients of other crates, set up for HTTP as their docs recommend.
+//! The clients of other crates, with the layers that their docs recommend and with rules for HTTP.
 
 use std::cell::OnceCell;
 use std::sync::{Arc, Mutex};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::StatusCode;
 use http::header::RETRY_AFTER;
 use mainstay::Rng;
-use seatbelt::breaker::Breaker;
+use seatbelt::breaker::{Breaker, HalfOpenMode};
 use seatbelt::retry::Retry;
 use seatbelt::timeout::Timeout;
 use seatbelt::{RecoveryInfo, ResilienceContext};
@@ -22,6 +22,9 @@ use crate::virtual_clock::Virtual;
 
 /// The default `failure_ratio` of this crate's breaker.
 const OUR_THRESHOLD: f32 = 0.9;
+
+/// The default open duration of this crate's breaker.
+const OUR_OPEN_DURATION: Duration = Duration::from_millis(250);
 
 /// The message of the error that seatbelt's open circuit returns.
 const CIRCUIT_OPEN: &str = "the circuit is open";
@@ -39,6 +42,8 @@ pub enum Threshold {
 pub struct Settings {
     pub threshold: Threshold,
     pub retries_posts: bool,
+    /// True if the circuit stays open for [`OUR_OPEN_DURATION`], and one probe can close it.
+    pub opens_briefly: bool,
 }
 
 impl Settings {
@@ -48,11 +53,17 @@ impl Settings {
         Self {
             threshold,
             retries_posts: false,
+            opens_briefly: false,
         }
     }
 
     pub const fn retrying_posts(mut self) -> Self {
         self.retries_posts = true;
+        self
+    }
+
+    pub const fn opening_briefly(mut self) -> Self {
+        self.opens_briefly = true;
         self
     }
 
@@ -80,6 +91,8 @@ fn use_virtual_clock() {
 
 /// Returns the "standard stack" for external APIs of the module `tower_resilience::composition`.
 /// It has no limit for the whole call, because no other client has one.
+///
+/// That stack has no rules for HTTP, so the rules for statuses and methods are ours.
 pub fn tower_resilience(remote: Remote, limit: Duration, settings: Settings) -> Remote {
     use_virtual_clock();
     let timeout = TimeLimiterLayer::builder().timeout_duration(limit).build();
@@ -95,6 +108,12 @@ pub fn tower_resilience(remote: Remote, limit: Duration, settings: Settings) -> 
         Threshold::Ours => breaker.failure_rate_threshold(OUR_THRESHOLD.into()),
         // In this mode, only a handle opens the circuit.
         Threshold::NoBreaker => breaker.manual_mode(),
+    };
+    let breaker = if settings.opens_briefly {
+        // One probe is the default.
+        breaker.wait_duration_in_open(OUR_OPEN_DURATION)
+    } else {
+        breaker
     };
     let breaker = breaker.build().expect("the settings are valid");
 
@@ -125,6 +144,14 @@ pub fn seatbelt(remote: Remote, limit: Duration, settings: Settings, rng: &Rng) 
         Threshold::Default => breaker,
         Threshold::Ours => breaker.failure_threshold(OUR_THRESHOLD),
         Threshold::NoBreaker => breaker.disable(),
+    };
+    let breaker = if settings.opens_briefly {
+        // The default half-open mode has several stages, and each lasts at least a second.
+        breaker
+            .break_duration(OUR_OPEN_DURATION)
+            .half_open_mode(HalfOpenMode::quick())
+    } else {
+        breaker
     };
     let timeout = Timeout::layer("peer", &context)
         .timeout(limit)

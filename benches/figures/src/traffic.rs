@@ -93,11 +93,15 @@ const CLIENTS: [(&str, Client); 6] = [
 /// The position of [`RECOMMENDED`] in [`CLIENTS`].
 const RECOMMENDED_COLUMN: usize = 1;
 
-/// Clients with one further change, which shows the effect of that setting.
-const VARIANTS: [(&str, Client); 5] = [
+/// Clients with one further change, which shows the effect of that change.
+const VARIANTS: [(&str, Client); 7] = [
     (
         "mainstay with `Preset::Batch`, and no retry after a timeout",
         NO_RETRY_OF_TIMEOUTS,
+    ),
+    (
+        "tower-resilience at 90 %, open for 250 ms",
+        peer!(tower_resilience, OUR_THRESHOLD.opening_briefly()),
     ),
     (
         "tower-resilience at 90 %, which also retries POSTs",
@@ -106,6 +110,10 @@ const VARIANTS: [(&str, Client); 5] = [
     (
         "tower-resilience without a breaker",
         peer!(tower_resilience, NO_BREAKER),
+    ),
+    (
+        "seatbelt at 90 %, open for 250 ms, with one probe",
+        peer!(seatbelt, OUR_THRESHOLD.opening_briefly()),
     ),
     (
         "seatbelt at 90 %, which also retries POSTs",
