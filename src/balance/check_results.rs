@@ -86,8 +86,8 @@ impl CheckState {
         }
         let was_draining = self.is_draining;
         self.is_draining = self.failure.is_some() && (was_draining || is_not_ready);
-        // A draining endpoint stays in use for a fixed time. An endpoint with check errors stays
-        // only until it has calls in flight: those are enough of a test, and may all hang.
+        // A draining endpoint stays in use for a fixed time. An endpoint whose checks fail gets
+        // calls only until one is in flight. That call tests the endpoint, and more could all hang.
         let is_no_longer_needed = |since| {
             if was_draining {
                 now.saturating_duration_since(since) >= FAILURE_TTL_FROM_CALL_END

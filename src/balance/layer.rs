@@ -146,7 +146,7 @@ where
     }
 }
 
-/// The route to a URL through the inner service.
+/// Sends a request to the chosen endpoint's URL, using the inner service.
 #[derive(Debug)]
 pub struct Through<S>(S);
 

@@ -22,8 +22,8 @@ const CALLS_PER_OUTLIER: u32 = 10;
 /// A closed window waits at least this long for missing results, since some calls may never end. It
 /// is twice the default timeout.
 const MIN_RESULT_WAIT: Duration = Duration::from_secs(60);
-/// A window waits for results this multiple of the time that the previous window needed. So the
-/// wait adapts to long calls.
+/// The wait for missing results, as a multiple of the previous window's duration. So the wait
+/// adapts to long calls.
 const RESULT_WAIT_FACTOR: u32 = 2;
 /// The standard errors on each side of a 95 % confidence interval.
 const STANDARD_ERRORS: f64 = 2.0;

@@ -37,8 +37,8 @@ struct Reported {
     reset: Duration,
     /// The time until the report is forgotten.
     lifetime: Duration,
-    /// The number of the newest call when the report arrived. Only later calls are sure to bring a
-    /// later report.
+    /// The sequence number of the newest call when the report arrived. Only later calls are sure to
+    /// bring a later report.
     newest_call: u64,
 }
 

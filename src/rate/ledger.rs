@@ -83,7 +83,7 @@ impl Ledger {
         self.passed
     }
 
-    /// Records a call that passed before the response to its request.
+    /// Records a call that was admitted locally before the store responded.
     pub(super) fn pass(&mut self, cost: u32) {
         self.passed = self.passed.saturating_add(cost.into());
     }
