@@ -89,6 +89,9 @@
 //! Without a scope, the body of a request must be `Bytes`, `String`, `Vec<u8>`, `&str`,
 //! `Full<Bytes>`, or that of reqwest or axum. Any other type bypasses the cache.
 //!
+//! Inside `nest` of axum 0.8, the key has the whole path. **With an older axum, put the cache
+//! around the outermost router.** Otherwise paths that differ only in the prefix share a response.
+//!
 //! Each key of a `PerKeyLayer` has its own store. But the keys beyond its capacity share one, so
 //! **a key does not separate users.**
 //!
