@@ -1,4 +1,4 @@
-//! Rules for code that clippy does not have: features, the clock, atomics, sleeping tests.
+//! Rules for code that clippy does not have: features, the clock, atomics, sleeping tests, metrics.
 
 use crate::Fault;
 use crate::source::{Kind, Source, Token, Tree, follows, group, item_length};
@@ -8,6 +8,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     faults.extend(tree.product().flat_map(words));
     faults.extend(tree.product().filter_map(orderings));
     faults.extend(tree.sources.iter().flat_map(sleepers));
+    faults.extend(tree.sources.iter().flat_map(unadapted_metrics));
     faults
 }
 
@@ -138,6 +139,40 @@ fn sleepers(file: &Source) -> Vec<Fault> {
         if let Some(token) = body.iter().find(sleeps).filter(|_| !is_paused) {
             let what = "a test sleeps in real time".to_owned();
             let remedy = "write `#[tokio::test(start_paused = true)]`";
+            faults.push(Fault::new(&file.path, token.line, what, remedy));
+        }
+    }
+    faults
+}
+
+/// Libraries reach the recorder only through the adapter. Otherwise a recorder of `metrics` 0.25
+/// misses the series.
+fn unadapted_metrics(file: &Source) -> Vec<Fault> {
+    let folders: Vec<_> = file.path.split('/').collect();
+    let is_library = matches!(
+        folders[..],
+        ["src", ..] | ["stores" | "crates", _, "src", ..]
+    );
+    if !is_library || file.path.starts_with("src/telemetry/") {
+        return Vec::new();
+    }
+    let tokens = file.untested();
+    let mut faults = Vec::new();
+    let mut adapter_ends = 0;
+    for (at, token) in tokens.iter().enumerate() {
+        let Some(word) = token.word() else { continue };
+        let rest = &tokens[at + 1..];
+        if word == "with_metrics_adapter" && follows(rest, "(") {
+            adapter_ends = at + group(rest);
+        }
+        let uses_recorder = match word.trim_start_matches("describe_") {
+            "counter" | "gauge" | "histogram" => follows(rest, "!") && !follows(rest, "! ="),
+            "with_recorder" => follows(rest, "("),
+            _ => false,
+        };
+        if uses_recorder && at >= adapter_ends {
+            let what = format!("`{word}` bypasses the adapter for `metrics` 0.25");
+            let remedy = "call it inside `with_metrics_adapter(|| ..)`";
             faults.push(Fault::new(&file.path, token.line, what, remedy));
         }
     }

@@ -253,6 +253,22 @@ fn misplaced_clocks_atomics_and_sleeps_are_found() {
 }
 
 #[test]
+fn metrics_that_bypass_the_adapter_are_found() {
+    with(
+        "stores/redis/src/lib.rs",
+        "fn f() { with_metrics_adapter(|| counter!(A)).increment(1);
+            metrics::gauge!(B).set(counter != 1);
+            describe_histogram!(C, D);
+            with_recorder(|_| ()); }",
+        &[
+            "stores/redis/src/lib.rs:2: `gauge` bypasses",
+            "stores/redis/src/lib.rs:3: `describe_histogram` bypasses",
+            "stores/redis/src/lib.rs:4: `with_recorder` bypasses",
+        ],
+    );
+}
+
+#[test]
 fn metrics_need_a_name_a_page_and_a_description() {
     let file = "src/retry/policy.rs";
     let counter = |name: &str| format!("fn f() {{ s.counter_by(\n\"{name}\", k, v) }}");
@@ -276,7 +292,8 @@ fn metrics_need_a_name_a_page_and_a_description() {
     );
     with(
         "stores/redis/src/server.rs",
-        "/// `mainstay_redis_seconds`\nfn f() { histogram!(\"mainstay_redis_seconds\") }",
+        "/// `mainstay_redis_seconds`
+        fn f() { with_metrics_adapter(|| histogram!(\"mainstay_redis_seconds\")) }",
         &[],
     );
 }

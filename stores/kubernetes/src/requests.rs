@@ -7,6 +7,7 @@ use kube::api::{ObjectMeta, PostParams};
 use kube::core::Status;
 use kube::{Api, Client};
 use mainstay::Name;
+use mainstay::telemetry::with_metrics_adapter;
 use metrics::{Unit, counter, describe_counter};
 use tokio::time::timeout;
 
@@ -29,7 +30,7 @@ pub(crate) struct Requests {
 impl Requests {
     pub(crate) fn new(name: Name, client: Client, settings: &Settings) -> Self {
         let text = "Requests to the Kubernetes API server by their outcome.";
-        describe_counter!(METRIC, Unit::Count, text);
+        with_metrics_adapter(|| describe_counter!(METRIC, Unit::Count, text));
         Self {
             api: Api::namespaced(client, &settings.namespace),
             name,
@@ -126,8 +127,11 @@ impl Requests {
             Ok(None) => "conflict",
             Err(_) => "error",
         };
-        counter!(METRIC, "name" => self.name.label(), "request" => verb, "outcome" => outcome)
-            .increment(1);
+        let name = self.name.label();
+        with_metrics_adapter(
+            || counter!(METRIC, "name" => name, "request" => verb, "outcome" => outcome),
+        )
+        .increment(1);
         result
     }
 }

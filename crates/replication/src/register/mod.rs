@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use mainstay::telemetry::with_metrics_adapter;
 use mainstay::{ConfigError, Executed};
 use tokio::time::Instant;
 use tower::{BoxError, Service};
@@ -234,10 +235,12 @@ impl Register {
         result: Result<T, RegisterError>,
     ) -> Result<T, RegisterError> {
         let outcome = if result.is_ok() { "ok" } else { "error" };
-        metrics::counter!(
-            "mainstay_register_operations_total",
-            "name" => Arc::clone(&self.name), "operation" => operation, "outcome" => outcome
-        )
+        with_metrics_adapter(|| {
+            metrics::counter!(
+                "mainstay_register_operations_total",
+                "name" => Arc::clone(&self.name), "operation" => operation, "outcome" => outcome
+            )
+        })
         .increment(1);
         result
     }

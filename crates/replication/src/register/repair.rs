@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use futures_util::future::{join_all, select};
 use mainstay::Executed;
+use mainstay::telemetry::with_metrics_adapter;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use tower::BoxError;
@@ -179,8 +180,10 @@ impl Repair<'_> {
         }
         self.copies = self.copies.saturating_add(copied);
         let name = Arc::clone(&self.register.name);
-        metrics::counter!("mainstay_register_repair_copies_total", "name" => name)
-            .increment(copied);
+        with_metrics_adapter(
+            || metrics::counter!("mainstay_register_repair_copies_total", "name" => name),
+        )
+        .increment(copied);
     }
 
     async fn ask<T: Send + 'static>(
