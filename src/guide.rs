@@ -167,9 +167,11 @@
     ),
     doc = "[mainstay::idempotency::RecordValue]: crate::idempotency::RecordValue",
     doc = "[retry.md]: crate::guide::retry",
+    doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
+    doc = "[tracing.md#messages-without-http]: crate::guide::tracing#messages-without-http",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/any-service.md"))]
@@ -178,6 +180,7 @@ pub mod any_service {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[clients.md]: crate::guide::clients",
     cfg_attr(
         not(feature = "balance"),
@@ -242,10 +245,12 @@ pub mod benchmarks {}
     doc = "",
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[balancing.md]: crate::guide::balancing",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#the-order]: crate::guide::clients#the-order",
+    doc = "[decisions/breaker.md#calls-in-a-fixed-order]: crate::guide::elsewhere#docs-decisions-breaker-md",
     doc = "[decisions/breaker.md#services-that-partly-work]: crate::guide::elsewhere#docs-decisions-breaker-md",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
@@ -265,6 +270,11 @@ pub mod benchmarks {}
         doc = "[mainstay::breaker#services-that-hang]: crate::guide::features"
     ),
     doc = "[mainstay::breaker#services-that-hang]: crate::breaker#services-that-hang",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#the-extra-probe]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#the-extra-probe]: crate::breaker#the-extra-probe",
     doc = "[migrating.md#circuit-breakers]: crate::guide::migrating#circuit-breakers",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
     doc = "[timeout.md]: crate::guide::timeout",
@@ -577,6 +587,7 @@ pub mod features {}
     doc = "[examples/grpc/README.md]: crate::guide::elsewhere#examples-grpc-readme-md",
     doc = "[examples/grpc/src/server.rs]: crate::guide::elsewhere#examples-grpc-src-server-rs",
     doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
     cfg_attr(
         not(feature = "grpc"),
         doc = "[mainstay::grpc::ByCode]: crate::guide::features"
@@ -587,6 +598,15 @@ pub mod features {}
         doc = "[mainstay::grpc::RespondLayer]: crate::guide::features"
     ),
     doc = "[mainstay::grpc::RespondLayer]: crate::grpc::RespondLayer",
+    cfg_attr(
+        not(feature = "http"),
+        doc = "[mainstay::http::KeyHeader::fingerprint_by]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "idempotency"),
+        doc = "[mainstay::http::KeyHeader::fingerprint_by]: crate::guide::features"
+    ),
+    doc = "[mainstay::http::KeyHeader::fingerprint_by]: crate::http::KeyHeader::fingerprint_by",
     doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
@@ -718,6 +738,7 @@ pub mod limits {}
         doc = "[mainstay::bulkhead#calls-of-one-key]: crate::guide::features"
     ),
     doc = "[mainstay::bulkhead#calls-of-one-key]: crate::bulkhead#calls-of-one-key",
+    doc = "[measurements/figures.md#generated]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
@@ -884,7 +905,9 @@ pub mod security {}
     doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
     doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
     doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[idempotency.md#nested-routers]: crate::guide::idempotency#nested-routers",
     doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
+    doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
     cfg_attr(
         not(feature = "http"),
@@ -995,6 +1018,7 @@ pub mod tracing {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
+    doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
     doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
