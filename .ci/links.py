@@ -176,8 +176,7 @@ class Manual:
         sources = [*Path().glob("src/**/*.rs"), *Path().glob("stores/*/src/**/*.rs")]
         sources += Path().glob("crates/*/src/**/*.rs")
         self.sources = [source for source in sorted(sources) if INCLUDE.search(read(source))]
-        # The front page has the sections of the README.
-        self.places = {Path("README.md"): Place("mainstay")}
+        self.places: dict[Path, Place] = {}
         for source in self.sources:
             for include in INCLUDE.finditer(read(source)):
                 self.places[resolve(source, include[2])[0]] = place_of(source, include)
@@ -235,7 +234,7 @@ class Manual:
         files: dict[Path, str] = {}
         links: dict[Path, list[tuple[str, str, str]]] = {}
         for page, place in self.places.items():
-            if page.suffix != ".md" or page in (Path("README.md"), ELSEWHERE):
+            if page.suffix != ".md" or page == ELSEWHERE:
                 continue
             files[page], labels = with_labels(page)
             links[page] = [
@@ -269,6 +268,11 @@ def is_current(path: Path, text: str) -> bool:
     return path.exists() and "".join(text.split()) == "".join(read(path).split())
 
 
+def formatted(source: str) -> str:
+    """Formats one source file. With the path of a lib.rs, rustfmt would rewrite all modules of the crate."""
+    return subprocess.check_output(["rustfmt", "--edition=2024"], input=source, encoding="utf-8")
+
+
 def main() -> None:
     if sys.argv[1:] not in (["write"], ["check"]):
         sys.exit(__doc__)
@@ -277,9 +281,7 @@ def main() -> None:
     if changed and sys.argv[1] == "check":
         sys.exit(f"run `python3 .ci/links.py write` for the links of: {', '.join(map(str, changed))}")
     for path, text in changed.items():
-        path.write_text(text, encoding="utf-8")
-    if sources := [str(path) for path in changed if path.suffix == ".rs"]:
-        subprocess.run(["rustfmt", "--edition=2024", *sources], check=True)
+        path.write_text(formatted(text) if path.suffix == ".rs" else text, encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -79,19 +79,17 @@ fn the_repository_follows_its_rules() {
 }
 
 #[test]
-fn the_front_page_has_the_programs_of_the_readme() {
-    let lines = include_str!("../src/lib.rs").lines();
-    let lines = lines.filter_map(|line| line.strip_prefix("//!"));
-    let lines = lines.map(|line| line.strip_prefix(' ').unwrap_or(line));
-    let front_page = lines.collect::<Vec<_>>().join("\n");
+fn the_front_page_includes_the_readme_and_has_no_copy() {
+    let root = include_str!("../src/lib.rs");
+    let include = r#"doc = include_str!("../README.md")"#;
+    // One include is rendered, and the other runs the programs.
+    assert!(root.contains(&format!("#![cfg_attr(all(doc, not(doctest)), {include})]")));
+    assert!(root.contains(&format!("#[cfg(doctest)]\n#[{include}]")));
+    assert_eq!(root.matches(include).count(), 2);
+    assert!(!root.contains("```"), "programs belong in README.md");
     let readme = include_str!("../README.md");
     let blocks = readme.split("```").skip(1).step_by(2);
-    let blocks: Vec<_> = blocks.filter(|block| !block.starts_with("sh")).collect();
-    assert_eq!(blocks.len(), 8);
-    for block in blocks {
-        let (_, code) = block.split_once('\n').unwrap();
-        assert!(front_page.contains(code), "src/lib.rs lacks:\n{code}");
-    }
+    assert_eq!(blocks.filter(|block| !block.starts_with("sh")).count(), 8);
 }
 
 #[test]
