@@ -100,6 +100,46 @@ fn loom_concurrent_calls_start_one_probe() {
     });
 }
 
+/// Returns an open circuit whose countdown needs one more rejection, and the current time.
+fn one_rejection_before_the_extra_probe() -> (Arc<Circuit>, Instant) {
+    let opened = time::now();
+    let config = config().min_calls(1).open_base(SECOND / 4);
+    let circuit = circuit(config, opened);
+    assert!(fail(&circuit, opened));
+    circuit.record_rejection(|| opened);
+    let now = opened + 3 * SECOND;
+    assert!(fail(&circuit, now));
+    (circuit, now)
+}
+
+#[test]
+fn loom_concurrent_rejections_start_one_extra_probe() {
+    loom::model(|| {
+        let (circuit, now) = one_rejection_before_the_extra_probe();
+        let admit = move |circuit: &Circuit| {
+            circuit.record_rejection(|| now);
+            circuit.admit(now).is_ok()
+        };
+        let other = Arc::clone(&circuit);
+        let call = thread::spawn(move || admit(&other));
+        assert_ne!(admit(&circuit), call.join().unwrap());
+    });
+}
+
+#[test]
+fn loom_extra_probe_never_ends_a_wait_of_the_handle() {
+    loom::model(|| {
+        let (circuit, now) = one_rejection_before_the_extra_probe();
+        circuit.record_rejection(|| now);
+        let other = Arc::clone(&circuit);
+        let call = thread::spawn(move || other.admit(now).is_ok());
+        circuit.control(|policy| policy.open_for(SECOND, now));
+        call.join().unwrap();
+        assert_eq!(circuit.state(), State::Open);
+        assert!(circuit.admit(now).is_err());
+    });
+}
+
 #[test]
 fn loom_open_state_is_read_with_its_end_time() {
     loom::model(|| {

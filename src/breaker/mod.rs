@@ -98,6 +98,7 @@
 //!   delay.
 //! - If the failure that opens the circuit asks callers to retry later, the circuit stays open for
 //!   at least that time, within a limit. See [`OnPushback`].
+//! - With the default open duration, an [extra probe](#the-extra-probe) can end it early.
 //!
 //! **Half-open.** The circuit admits `probes` test calls, the *probes*, and closes when
 //! `probe_successes` of them have succeeded. Each probe must succeed within its time limit,
@@ -134,6 +135,8 @@
 //!   callers' deadline,** or use [`Cancelled::FailureAfter`].
 //! - The rules for [old idempotency keys](#idempotency-keys) apply to this breaker too. They can
 //!   close the circuit without a successful call.
+//! - It has no [extra probe](#the-extra-probe). So a [first call that always
+//!   fails](crate::guide::breaker#a-first-call-that-always-fails) keeps its circuit open.
 //!
 //! In a settings file:
 //!
@@ -193,6 +196,32 @@
 //!   The cap is a hundredth of the outage so far, but at least 1 s and at most 10 s. If you set
 //!   `open_max`, that is the cap instead. The retry layer always waits for the whole requested
 //!   time.
+//!
+//! # The extra probe
+//! If a client makes its calls in a fixed order, its first call takes every probe. That call may
+//! always fail. So an open or half-open circuit sometimes admits a call that it would reject. This
+//! *extra probe* makes the circuit half-open, and its result counts as that of any probe.
+//!
+//! - The extra probe follows a *countdown* of 0 to 63 rejections. The number changes each time.
+//! - A countdown begins with an ordinary probe, or when a closed circuit opens. At least 2.5 s must
+//!   have passed since the previous countdown began, or else since the first rejection.
+//! - If failures are slow, that interval is ten times the longest failure that has opened the
+//!   circuit in it.
+//! - The schedule starts anew when an ordinary probe closes the circuit, and with
+//!   [`reset`](BreakerHandle::reset). After any other closing it continues, so one call can pass
+//!   early at the next opening.
+//!
+//! There is no extra probe:
+//!
+//! - with [`Rule::Textbook`], or if `open_base`, `open_max`, `probes` or `slow_ratio` differs from
+//!   its default. Only the values matter, so `probes(1)` does not turn it off, but any `open_max`
+//!   does;
+//! - if the handle has opened the circuit, until a probe has failed;
+//! - if the failure that last opened the circuit has requested a wait, unless `pushback` is
+//!   [`Ignore`](OnPushback::Ignore).
+//!
+//! [The guide](crate::guide::breaker#a-first-call-that-always-fails) lists the clients that stay
+//! locked out, and the remedies.
 //!
 //! # Old failures
 //! The default breaker's failures expire after about a minute. **A customised breaker's failures do
@@ -377,7 +406,8 @@
 //! - A call through a closed circuit reads the clock when it begins and when it ends. It locks only
 //!   its thread's shard of the circuit. Threads share a lock only for a count-based window.
 //! - A call that fails, is slow or is a probe also takes the circuit's lock.
-//! - A rejection by an open circuit reads the clock once, in `poll_ready`.
+//! - A rejection by an open circuit reads the clock once, in `poll_ready`. The first rejection, and
+//!   those of a [countdown](#the-extra-probe), read it again and take the circuit's lock.
 //! - Calls do not allocate. A rejection allocates once if the stack's error is boxed
 //!   ([`tower::BoxError`]), but not with [`mainstay::Error`](crate::Error).
 //! - The memory of the window is fixed when the layer is created or reconfigured: 24 bytes per

@@ -53,6 +53,7 @@ fn random_schedules_match_the_model() {
     let schedules = short_or(500, SCHEDULES);
     let seeds = only.map_or(0..schedules, |seed| seed..seed + 1);
     let mut in_outage = 0;
+    let mut extra_probes = 0;
     let mut states = std::collections::HashMap::<State, u64>::new();
     for seed in seeds {
         let named = Seed(seed);
@@ -68,6 +69,7 @@ fn random_schedules_match_the_model() {
             );
         }
         schedule.check_that_a_call_is_admitted_eventually();
+        extra_probes += schedule.model.extra_probes;
         drop(named);
     }
     if only.is_none() {
@@ -77,6 +79,7 @@ fn random_schedules_match_the_model() {
             "{states:?}"
         );
         assert!(in_outage > schedules, "{in_outage}");
+        assert!(extra_probes > schedules / 50, "{extra_probes}");
     }
 }
 
@@ -100,7 +103,8 @@ impl Schedule {
 
     fn step(&mut self) {
         match self.below(100) {
-            0..45 => self.admit(),
+            0..3 => self.sweep(),
+            3..45 => self.admit(),
             45..72 => self.record(),
             72..78 => self.cancel(),
             78..81 => self.release(),
@@ -134,6 +138,10 @@ impl Schedule {
         assert_eq!(admission.is_ok(), expected.is_some());
         // `check` predicts the admission, except for the share that a ramp rejects.
         assert!(ramps || peeked.is_ok() == admission.is_ok());
+        if admission.is_err() {
+            self.circuit.record_rejection(|| self.now);
+            self.model.count_rejection();
+        }
         match (admission, expected, &self.model.mode) {
             (Ok(permit), Some(call), _) => self.calls.push((permit, call)),
             (Err(rejected), _, Mode::Open(until)) => {
@@ -141,6 +149,18 @@ impl Schedule {
                 assert_eq!(rejected.retry_after.map(|left| left.as_nanos()), left);
             }
             _ => {}
+        }
+    }
+
+    /// Pauses, and then makes calls that fail at once. The other steps rarely reach an extra probe.
+    fn sweep(&mut self) {
+        self.advance(Duration::from_millis(self.below(6_000)));
+        for _ in 0..self.below(12) {
+            let before = self.calls.len();
+            self.admit();
+            if let Some((permit, call)) = self.calls.split_off(before).pop() {
+                self.finish(&permit, call, Some(Pushback::None));
+            }
         }
     }
 
@@ -163,8 +183,12 @@ impl Schedule {
             9 => Some(Pushback::Never),
             _ => Some(Pushback::None),
         };
+        self.finish(&permit, call, failed);
+    }
+
+    fn finish(&mut self, permit: &Permit, call: Call, failed: Option<Pushback>) {
         let failure = failed.map(|pushback| Failure::transient().with_pushback(pushback));
-        self.circuit.record(&permit, failure, self.now);
+        self.circuit.record(permit, failure, self.now);
         self.model.circuit_state = self.circuit.state();
         self.model.record(call, failed);
     }

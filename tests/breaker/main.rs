@@ -2,6 +2,7 @@
 
 mod config_serde;
 mod deadlines;
+mod extra_probe;
 mod half_open;
 mod handle;
 mod hangs;

@@ -14,6 +14,7 @@
 pub mod amounts;
 mod entries;
 mod fallback;
+mod fixed_order;
 mod generated;
 mod generated_scenarios;
 mod kinds;

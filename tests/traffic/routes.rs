@@ -144,7 +144,7 @@ impl Scenario {
     }
 }
 
-fn mean(values: impl ExactSizeIterator<Item = f64>) -> f64 {
+pub(crate) fn mean(values: impl ExactSizeIterator<Item = f64>) -> f64 {
     let count = u32::try_from(values.len()).unwrap();
     values.sum::<f64>() / f64::from(count)
 }

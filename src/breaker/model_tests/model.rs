@@ -2,6 +2,7 @@
 //! or packed words. The random schedules compare the circuit with it.
 
 mod expiry;
+mod extra_probe;
 mod limits;
 
 use std::time::Duration;
@@ -11,6 +12,8 @@ use crate::breaker::{BreakerConfig, Cancelled, OnPushback, State};
 
 use super::history::History;
 use super::probes::{HalfOpen, Probing, Ramp};
+
+use extra_probe::ExtraProbes;
 
 /// Nanoseconds since the start.
 pub(super) type Time = u128;
@@ -30,6 +33,9 @@ pub(super) struct Model {
     recorded: Vec<RecordedCall>,
     pub(super) probing: Option<Probing>,
     history: History,
+    extra: ExtraProbes,
+    /// The number of extra probes so far.
+    pub(super) extra_probes: u64,
     in_flight: usize,
     /// The time at which the failed and slow calls so far expire.
     expiry: Option<Time>,
@@ -76,6 +82,8 @@ impl Model {
             recorded: Vec::new(),
             probing: None,
             history: History::default(),
+            extra: ExtraProbes::default(),
+            extra_probes: 0,
             in_flight: 0,
             expiry: None,
             circuit_state: State::Closed,
@@ -132,6 +140,8 @@ impl Model {
                 self.close(self.now);
             }
         }
+        let is_extra_due = self.is_extra_probe_due();
+        let is_early = matches!(self.mode, Mode::Open(until) if until > now);
         match &mut self.mode {
             Mode::Closed(None) | Mode::Disabled | Mode::HalfOpen(_) => {}
             Mode::Forced => return None,
@@ -142,7 +152,7 @@ impl Model {
                     return None;
                 }
             }
-            Mode::Open(until) if *until > now => return None,
+            Mode::Open(_) if is_early && !is_extra_due => return None,
             &mut Mode::Open(due) => {
                 let hang_after = self.open_duration(None);
                 self.enter(Mode::HalfOpen(HalfOpen {
@@ -159,9 +169,12 @@ impl Model {
         }
         let probe = matches!(self.mode, Mode::HalfOpen(_));
         if let Mode::HalfOpen(half_open) = &mut self.mode {
-            half_open
-                .admit(id, outage, *self.config.probe_lease, now)
-                .then_some(())?;
+            let is_ordinary = !is_early && half_open.find_slot(outage, now);
+            if !is_ordinary && !is_extra_due {
+                return None;
+            }
+            half_open.begin(id, *self.config.probe_lease, now);
+            self.count_probe(is_ordinary);
         }
         self.in_flight += usize::from(!probe);
         Some(Call {
@@ -241,11 +254,13 @@ impl Model {
             retry_after.unwrap_or_default()
         } else if let Some(is_outage) = self.exceeded_limit() {
             self.begin_probing(is_outage);
+            self.start_countdown_if_due();
             self.open_duration(retry_after)
         } else {
             return;
         };
         self.open(self.now, time);
+        self.record_opening_failure(retry_after);
         self.opened_by = stats;
     }
 
@@ -324,10 +339,12 @@ impl Model {
         self.failed_half_opens = 0;
         self.expiry = None;
         self.history.streak.clear();
+        self.extra = ExtraProbes::default();
         self.enter(Mode::Closed(None));
     }
 
     pub(super) fn open_for(&mut self, time: Duration) {
+        self.extra.is_wait_set = true;
         self.begin_probing(false);
         self.expiry = None;
         self.open(self.now, time);
@@ -369,6 +386,10 @@ impl Model {
     fn close(&mut self, at: Time) {
         self.failed_half_opens = 0;
         self.expiry = None;
+        if self.extra.ends_at_closing {
+            self.extra = ExtraProbes::default();
+        }
+        self.extra.rejections = None;
         let floor = self.config.ramp_floor;
         let ramp = self.config.ramp.map(|length| Ramp {
             from: at,
@@ -381,6 +402,7 @@ impl Model {
 
     fn reopen(&mut self, at: Time, retry_after: Option<Duration>) {
         self.failed_half_opens += 1;
+        self.record_opening_failure(retry_after);
         let backoff = self.open_duration(retry_after);
         let trips = *self.config.pushback == OnPushback::Trip;
         let time = backoff.max(retry_after.filter(|_| trips).unwrap_or_default());

@@ -27,14 +27,8 @@ pub(super) struct Probe {
 }
 
 impl HalfOpen {
-    /// Returns true if the call is admitted. `min_idle` is `Some` in an outage.
-    pub(super) fn admit(
-        &mut self,
-        id: u64,
-        min_idle: Option<Time>,
-        time_limit: Duration,
-        now: Time,
-    ) -> bool {
+    /// Returns true if an ordinary probe may begin. `min_idle` is `Some` in an outage.
+    pub(super) fn find_slot(&mut self, min_idle: Option<Time>, now: Time) -> bool {
         let pause = now.saturating_sub(self.due);
         if min_idle.is_some_and(|min_idle| pause > min_idle.max(self.hang_after.as_nanos())) {
             self.unlimited_until = self.unlimited_until.max(now + pause);
@@ -42,9 +36,10 @@ impl HalfOpen {
         let slots = self.allowed - self.successes - self.failures;
         let newest = &self.running[self.running.len().saturating_sub(slots)..];
         let blocking = newest.iter().filter(|probe| probe.blocks_until > now);
-        if now >= self.unlimited_until && blocking.count() == slots {
-            return false;
-        }
+        now < self.unlimited_until || blocking.count() < slots
+    }
+
+    pub(super) fn begin(&mut self, id: u64, time_limit: Duration, now: Time) {
         let oldest = self.running.first().map_or(0, |probe| now - probe.started);
         let ends = later(now, time_limit);
         self.due = later(now, self.hang_after)
@@ -55,7 +50,6 @@ impl HalfOpen {
             started: now,
             blocks_until: self.due,
         });
-        true
     }
 }
 
