@@ -2,6 +2,8 @@
 //!
 //! Each server has the README's user. Its replies take 50 ms, and connecting takes half a second.
 
+#[path = "outages/batches.rs"]
+mod batches;
 #[expect(dead_code, reason = "these tests need no confirming store")]
 mod primary;
 #[path = "outages/redis_cluster.rs"]

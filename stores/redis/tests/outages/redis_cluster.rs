@@ -131,7 +131,7 @@ fn readme(cluster: &Cluster) -> ClusterClientBuilder {
     cluster.client(3).response_timeout(SECOND * 2)
 }
 
-async fn open(client: ClusterClientBuilder) -> RedisCluster {
+pub(crate) async fn open(client: ClusterClientBuilder) -> RedisCluster {
     let client = client.build().unwrap();
     for _ in 0..20 {
         if let Ok(connection) = RedisCluster::open(client.clone()).await {
