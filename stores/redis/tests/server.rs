@@ -343,3 +343,18 @@ async fn permissions_in_the_readme_are_enough() {
     lease.release().await;
     lease.acquire(None).await.unwrap();
 }
+
+/// Each waiting request holds one of these futures.
+#[tokio::test]
+async fn futures_of_the_store_are_small() {
+    let redis = redis(&[]).await;
+    let store = store(&connect(redis.server.address()).await);
+    let claim = claim(1, 1);
+    let sizes = [
+        size_of_val(&store.claim(&claim)),
+        size_of_val(&store.renew(&claim)),
+        size_of_val(&store.finish(&claim, Stored::Record(Bytes::new()))),
+        size_of_val(&store.release(&claim)),
+    ];
+    assert!(sizes.iter().all(|bytes| *bytes < 1500), "{sizes:?}");
+}
