@@ -73,9 +73,17 @@ const DEMOTIONS_BEFORE_ESTIMATE: usize = 64;
 /// limit, and is not allocated in advance. If not all records fit, the oldest become tombstones:
 /// their duplicates are rejected and do not run.
 ///
-/// When keys alone take four fifths of the capacity, the event `the store is nearly full` is
-/// emitted. A full store rejects new keys until old ones expire. Use a larger store then, or a
+/// A full store rejects new keys until old ones expire. Use a larger store then, or a
 /// shorter [`retention`](crate::idempotency::IdempotencyConfig::retention).
+///
+/// # Warnings
+/// Each warning names the setting to raise.
+///
+/// | Message | Logged |
+/// |---|---|
+/// | `the store is nearly full` | when keys alone take 80 % of the capacity; again only after they were below 60 % |
+/// | `the store has dropped a result for lack of memory` | once, for the first result that becomes a tombstone |
+/// | `the store has evicted a key to make room` | once, for the first key that [`evict_oldest`](MemoryStoreConfig::evict_oldest) removes |
 ///
 /// # Limits
 /// Both limits hold at every moment. Claimed keys, and keys with an unknown outcome, are never
@@ -269,14 +277,26 @@ impl Shared {
         operation: &mut Operation<'_>,
         shortage: Shortage,
     ) -> bool {
-        self.any_shard(first_shard, |shard| {
-            shard.sweep(now, SWEEP_BATCH, operation) > 0
-                || (shortage == Shortage::Records && shard.demote(now, operation))
-        })
+        let mut has_demoted = false;
+        let has_freed = self.any_shard(first_shard, |shard| {
+            if shard.sweep(now, SWEEP_BATCH, operation) > 0 {
+                return true;
+            }
+            has_demoted = shortage == Shortage::Records && shard.demote(now, operation);
+            has_demoted
+        });
+        if has_demoted {
+            self.capacity.warn_of_demotion();
+        }
+        has_freed
     }
 
     fn evict(&self, first_shard: usize, now: Instant, operation: &mut Operation<'_>) -> bool {
-        self.any_shard(first_shard, |shard| shard.evict(now, operation))
+        let has_evicted = self.any_shard(first_shard, |shard| shard.evict(now, operation));
+        if has_evicted {
+            self.capacity.warn_of_eviction();
+        }
+        has_evicted
     }
 
     /// Returns true if `action` succeeds on one of the shards. They are tried in turn, with one
@@ -328,6 +348,7 @@ impl MemoryStore {
                 if let Some(reply) = finish(&record, false) {
                     return reply;
                 }
+                shared.capacity.warn_of_demotion();
                 Stored::Tombstone(Tombstone::Demoted)
             }
         };

@@ -11,3 +11,4 @@ mod reference_store;
 mod store_impl;
 mod telemetry;
 mod waits;
+mod warnings;
