@@ -3,6 +3,7 @@
 mod boundary;
 mod client;
 mod fixtures;
+mod map;
 mod off;
 mod page;
 mod sampling;
