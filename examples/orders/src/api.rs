@@ -205,7 +205,7 @@ impl From<OrderError> for Problem {
             OrderError::NotFound => Self::new(StatusCode::NOT_FOUND, "no order has this id"),
             OrderError::OtherItem => Self::new(
                 StatusCode::UNPROCESSABLE_ENTITY,
-                "this idempotency key was used for another item; use a new key",
+                "this idempotency key was used for another item; only a second order needs a new key",
             ),
             OrderError::Unavailable => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
