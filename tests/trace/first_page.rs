@@ -24,8 +24,15 @@ async fn start(name: &'static str, routes: Router) -> Result<String, axum::BoxEr
 
 async fn reserve() {
     tracing::info!("reserving tea");
-    let task = async { tracing::info!("reordering tea") };
-    _ = tokio::spawn(task.in_current_span()).await; // a spawned task needs the span too
+    // A spawned task needs the context for its calls, and the span for its log lines.
+    let new_trace = || TraceContext::root(&mainstay::Rng::thread());
+    let context = TraceContext::current().unwrap_or_else(new_trace);
+    _ = tokio::spawn(context.in_scope(reorder()).in_current_span()).await;
+}
+
+async fn reorder() {
+    assert!(TraceContext::current().is_some()); // calls from here continue the trace
+    tracing::info!("reordering tea");
 }
 
 #[tokio::main]
