@@ -3,7 +3,6 @@
 mod boundary;
 mod client;
 mod fixtures;
-mod map;
 mod off;
 mod page;
 mod sampling;
