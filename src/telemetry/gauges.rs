@@ -8,8 +8,6 @@ use metrics::{Gauge, Key, Label, Metadata, Recorder};
 
 use crate::sync::{Number, Toggle};
 
-use super::recorder::RecorderId;
-
 /// The value of one series.
 ///
 /// A `set` and an `increment` of two threads can count one change twice, or lose it. So after the
@@ -56,7 +54,7 @@ impl Value {
 /// balancer has a group of its own, so that publishing a group costs the same for any list.
 type Group = HashMap<Key, Weak<Value>>;
 
-type Groups = HashMap<(Option<RecorderId>, Vec<Label>), Group>;
+type Groups = HashMap<(Option<usize>, Vec<Label>), Group>;
 
 static GROUPS: Mutex<Option<Groups>> = Mutex::new(None);
 
@@ -66,7 +64,7 @@ fn groups() -> MutexGuard<'static, Option<Groups>> {
 
 /// Returns the key of a [`Group`]: the recorder, the first two labels (`layer` and `name`), and the
 /// label `endpoint`.
-fn group(recorder: Option<RecorderId>, key: &Key) -> (Option<RecorderId>, Vec<Label>) {
+fn group(recorder: Option<usize>, key: &Key) -> (Option<usize>, Vec<Label>) {
     let endpoint = key.labels().filter(|label| label.key() == "endpoint");
     (
         recorder,
@@ -75,7 +73,7 @@ fn group(recorder: Option<RecorderId>, key: &Key) -> (Option<RecorderId>, Vec<La
 }
 
 /// Returns the value of a series, which all gauges with this series share.
-pub(super) fn value(recorder: Option<RecorderId>, key: &Key) -> Arc<Value> {
+pub(super) fn value(recorder: Option<usize>, key: &Key) -> Arc<Value> {
     let mut groups = groups();
     let gauges = groups
         .get_or_insert_default()
@@ -93,7 +91,7 @@ pub(super) fn value(recorder: Option<RecorderId>, key: &Key) -> Arc<Value> {
 }
 
 /// Removes the value of a series when its last gauge is dropped.
-pub(super) fn release(recorder: Option<RecorderId>, key: &Key, value: &Arc<Value>) {
+pub(super) fn release(recorder: Option<usize>, key: &Key, value: &Arc<Value>) {
     let mut groups = groups();
     let (Some(groups), 1) = (groups.as_mut(), Arc::strong_count(value)) else {
         return;
@@ -110,7 +108,7 @@ pub(super) fn release(recorder: Option<RecorderId>, key: &Key, value: &Arc<Value
 /// Writes the values of all gauges in the group of `key` to the recorder. A deleted gauge that is
 /// rarely updated would otherwise stay missing.
 pub(super) fn publish(
-    id: Option<RecorderId>,
+    address: Option<usize>,
     key: &Key,
     recorder: &dyn Recorder,
     metadata: &Metadata<'_>,
@@ -118,7 +116,7 @@ pub(super) fn publish(
     let groups = groups();
     let gauges = groups
         .as_ref()
-        .and_then(|groups| groups.get(&group(id, key)));
+        .and_then(|groups| groups.get(&group(address, key)));
     for (key, value) in gauges.into_iter().flatten() {
         if let Some(value) = value.upgrade() {
             value.was_set.turn(true);
