@@ -5,6 +5,7 @@
     .ci/counts.py --write         replaces the baseline
     .ci/counts.py --show [text]   only shows the cases whose name contains the text, also those of other crates
     .ci/counts.py --table [text]  also shows the median and smallest times, on one thread and on two
+    .ci/counts.py --adapter       compares a recorder of `metrics` 0.24 (recorded) with one of 0.25 (adapted)
 
 Each case runs over a service that responds at once, with and without a metrics recorder, and over one that is
 pending once. It runs twice, the second time with twice as many calls. The difference is the cost of the calls,
@@ -172,6 +173,10 @@ def main() -> None:
             else:
                 timed = {case: [*time(binary, case), *figures] for case, figures in measured.items()}
                 show(timed, [*TIMES, *COLUMNS])
+        case ["--adapter"]:
+            names = [name for name in output(binary).split() if "mainstay" in name]
+            cases = [f"{name} {recorder}" for name in names for recorder in ("recorded", "adapted")]
+            show(dict(measure(binary, case) for case in cases), COLUMNS)
         case ["--write"]:
             write(measure_all(binary, lambda name: "mainstay" in name), BASELINE)
         case []:

@@ -8,12 +8,13 @@
 //! calls <case> time <threads> prints nanoseconds per call, on threads that share the layer
 //! ```
 //!
-//! Further arguments: `recorded` installs a metrics recorder, and `pending` uses an inner service
-//! that is pending once.
+//! Further arguments: `recorded` installs a recorder of `metrics` 0.24, and `adapted` one of 0.25.
+//! `pending` uses an inner service that is pending once.
 
 #[path = "../cases/mod.rs"]
 mod cases;
 mod recorder;
+mod recorder_0_25;
 
 use std::hint::black_box;
 use std::sync::Barrier;
@@ -109,6 +110,9 @@ fn main() {
     };
     if further.contains(&"recorded") {
         recorder::install(());
+    }
+    if further.contains(&"adapted") {
+        recorder_0_25::install();
     }
     if further.contains(&"pending") {
         case(name, AnswerLater, &task);
