@@ -169,6 +169,11 @@ step_keys() {
     tested cargo test --locked --quiet --package mainstay-key-tests
 }
 
+# The cache with no other feature. `stores` runs the same test with the features of all members.
+step_cache-alone() {
+    tested cargo test --locked --quiet --package mainstay-cache-alone
+}
+
 step_interop() {
     need_python_packages
     need_programs nginx
@@ -237,6 +242,10 @@ step_newest-dependencies() {
     CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=allow cargo update
     tested cargo test --quiet --no-fail-fast --lib --tests -- "${compiler_errors[@]}"
     test_others --quiet --no-fail-fast -- "${skip_timed[@]}" "${plain_cluster[@]}"
+}
+
+step_shared-dependencies() {
+    python3 .ci/shared_dependencies.py
 }
 
 # With an example, the dependencies have the same features as for clippy, and are not checked again.
@@ -442,6 +451,7 @@ step_quoted-figures() {
     quoted breaker "${crate[@]}" --test stack -- --nocapture partial_failure
     quoted outages "${crate[@]}" --test breaker -- --nocapture third_outage
     quoted routes traffic --nocapture routes::
+    quoted fixed-order traffic --nocapture fixed_order::
     quoted cache "${crate[@]}" --test cache -- --nocapture early_refresh_hides real_memory
     quoted switch "${crate[@]}" --test fallback -- --nocapture shares_are
     MAINSTAY_SITUATIONS=200 quoted fallback traffic --nocapture fallback::

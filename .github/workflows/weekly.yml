@@ -43,6 +43,7 @@ jobs:
           - released-tests
           - sdks
           - seeds
+          - shared-dependencies
           - shared-rate
           - simulations
           - status-page
