@@ -209,7 +209,7 @@
 //!   circuit in it.
 //! - The schedule starts anew when an ordinary probe closes the circuit, and with
 //!   [`reset`](BreakerHandle::reset). After any other closing it continues, so one call can pass
-//!   early at the next opening.
+//!   early at the next opening. If that call fails, the first open duration still ends on time.
 //!
 //! There is no extra probe:
 //!

@@ -156,6 +156,7 @@ impl Schedule {
     fn sweep(&mut self) {
         self.advance(Duration::from_millis(self.below(6_000)));
         for _ in 0..self.below(12) {
+            self.advance(Duration::from_millis(10));
             let before = self.calls.len();
             self.admit();
             if let Some((permit, call)) = self.calls.split_off(before).pop() {

@@ -145,6 +145,19 @@ async fn own_settings_for_probes_allow_no_extra_probe_x3() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn early_extra_probe_does_not_delay_the_recovery_x4() {
+    let (service, circuit) = breaker(BreakerConfig::default().jitter(Ratio::ZERO));
+    calls(&service, 21, Act::fail()).await;
+    // The failures expire, but the schedule stays.
+    advance(120 * SECOND).await;
+    calls(&service, 21, Act::fail()).await;
+    advance(OPEN / 2).await;
+    calls(&service, 1, Act::fail()).await;
+    assert_eq!(circuit.snapshot().failed_probations(), 1);
+    assert_eq!(rejected(&service).await.retry_after(), Some(OPEN / 2));
+}
+
+#[tokio::test(start_paused = true)]
 async fn own_threshold_keeps_the_extra_probe() {
     let config = BreakerConfig::default().consecutive_failures(NonZeroU32::new(1));
     assert_eq!(later_calls(config, Pushback::None).await, 19);

@@ -17,6 +17,8 @@ pub(super) struct HalfOpen {
     pub(super) due: Time,
     /// Every call is admitted as a probe until this time.
     pub(super) unlimited_until: Time,
+    /// The end of the open duration before this period.
+    pub(super) open_until: Time,
 }
 
 #[derive(Clone, Copy)]
