@@ -210,6 +210,8 @@
 //! - The schedule starts anew when an ordinary probe closes the circuit, and with
 //!   [`reset`](BreakerHandle::reset). After any other closing it continues, so one call can pass
 //!   early at the next opening. If that call fails, the first open duration still ends on time.
+//! - An extra probe can overlap another probe. If both fail, and only the slower one requests a
+//!   wait, that wait still applies. This holds until the next ordinary probe begins.
 //!
 //! There is no extra probe:
 //!
@@ -256,8 +258,9 @@
 //! # Late results
 //! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was
 //! admitted. A result from an earlier epoch is ignored and counted as stale. The exceptions are the
-//! success of a probe within its time limit, and a success that ends an [outage](#outages). So a
-//! call from before the outage can neither close the circuit nor open it again.
+//! success of a probe within its time limit, a success that ends an [outage](#outages), and a
+//! requested wait after an [extra probe](#the-extra-probe). So a call from before the outage can
+//! neither close the circuit nor open it again.
 //!
 //! # Services that hang
 //! A hung service returns no results, and its callers often leave before a timeout ends. The

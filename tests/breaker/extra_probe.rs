@@ -113,6 +113,29 @@ async fn requested_wait_is_never_cut_short_x2() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn wait_of_the_slower_of_two_probes_applies_x2() {
+    // An error requests no wait, and a response does.
+    let classify = |result: Result<&(), &BoxError>| {
+        let pushback = result.map_or(Pushback::None, |()| Pushback::After(SECOND));
+        Outcome::Failure(Failure::transient().with_pushback(pushback))
+    };
+    let quick = Act::fail().after(OPEN / 10);
+    let slow = Act::answer().after(OPEN / 2);
+    for page in [[quick, quick, slow], [slow, quick, quick]] {
+        let layer = BreakerLayer::new("upstream", BreakerConfig::default()).unwrap();
+        let service = layer.classify(classify).layer(Upstream);
+        let call = |act| service.clone().oneshot(act);
+        for _ in 0..21 {
+            call(Act::fail()).await.unwrap_err();
+        }
+        advance(10 * OPEN).await;
+        futures::future::join_all(page.map(call)).await;
+        let error = call(quick).await.unwrap_err();
+        assert_eq!(error.rejection().unwrap().retry_after(), Some(SECOND));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn handle_stops_a_running_countdown_x2() {
     for wait in [Some(OPEN / 2), Some(60 * SECOND), None] {
         let (service, circuit) = breaker(BreakerConfig::default());

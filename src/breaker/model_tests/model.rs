@@ -278,6 +278,9 @@ impl Model {
         };
         let successes = current.as_ref().map_or(0, |it| it.successes);
         let Some(half_open) = current.filter(|_| call.epoch == self.epoch) else {
+            if self.obeys_late_wait(call, retry_after) {
+                return self.reopen(self.now, retry_after);
+            }
             let is_in_time = later(call.started, *self.config.probe_lease) > self.now;
             let probing = self.probing.as_mut().filter(|it| it.since <= call.epoch);
             let Some(probing) = probing.filter(|_| is_success && is_in_time) else {
@@ -387,7 +390,7 @@ impl Model {
     fn close(&mut self, at: Time) {
         self.failed_half_opens = 0;
         self.expiry = None;
-        if self.extra.ends_at_closing {
+        if self.extra.is_latest_ordinary {
             self.extra = ExtraProbes::default();
         }
         self.extra.rejections = None;

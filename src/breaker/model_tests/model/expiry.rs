@@ -36,7 +36,7 @@ impl Model {
         let may_close = may_close && self.config.forgets_failures();
         if let Some(at) = self.expiry.filter(|at| may_close && *at <= self.now) {
             self.history.streak.clear();
-            self.extra.ends_at_closing = false;
+            self.extra.is_latest_ordinary = false;
             self.close(at);
         }
     }

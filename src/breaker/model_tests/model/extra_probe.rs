@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::breaker::OnPushback;
 
-use super::{Model, Time};
+use super::{Call, Model, Time};
 
 const OPEN_BASE: Duration = Duration::from_millis(250);
 
@@ -18,7 +18,7 @@ pub(super) struct ExtraProbes {
     /// The durations of the failures that have opened the circuit since the latest countdown began.
     failures: Vec<Time>,
     pub(super) is_wait_set: bool,
-    pub(super) ends_at_closing: bool,
+    pub(super) is_latest_ordinary: bool,
 }
 
 impl Model {
@@ -48,7 +48,7 @@ impl Model {
     }
 
     pub(super) fn count_probe(&mut self, is_ordinary: bool) {
-        self.extra.ends_at_closing = is_ordinary;
+        self.extra.is_latest_ordinary = is_ordinary;
         if is_ordinary {
             self.start_countdown_if_due();
         } else {
@@ -71,8 +71,17 @@ impl Model {
 
     pub(super) fn record_opening_failure(&mut self, retry_after: Option<Duration>) {
         self.extra.failures.push(self.latest_failure());
-        self.extra.is_wait_set =
-            retry_after > Some(Duration::ZERO) && *self.config.pushback != OnPushback::Ignore;
+        self.extra.is_wait_set = self.is_wait(retry_after);
+    }
+
+    pub(super) fn obeys_late_wait(&self, probe: Call, retry_after: Option<Duration>) -> bool {
+        let is_same_outage = self.probing.is_some_and(|it| it.since <= probe.epoch);
+        let follows_extra_probe = is_same_outage && !self.extra.is_latest_ordinary;
+        follows_extra_probe && !self.extra.is_wait_set && self.is_wait(retry_after)
+    }
+
+    fn is_wait(&self, retry_after: Option<Duration>) -> bool {
+        retry_after > Some(Duration::ZERO) && *self.config.pushback != OnPushback::Ignore
     }
 
     fn latest_failure(&self) -> Time {
