@@ -73,6 +73,11 @@ def fallback(output: str) -> Iterator[Quote]:
     )
 
 
+def fixed_order(output: str) -> Iterator[Quote]:
+    for row in printed(r"^\| .* % \| \d+ \| \d+ \|$", output):
+        yield Quote("decisions/breaker.md", row[0])
+
+
 def lost_responses(output: str) -> Iterator[Quote]:
     *_, twice = numbers("^charged again +#", output)
     # The payments run concurrently over real sockets, so their order varies.
@@ -126,6 +131,7 @@ SOURCES: dict[str, Callable[[str], Iterator[Quote]]] = {
     "breaker": breaker,
     "cache": cache,
     "fallback": fallback,
+    "fixed-order": fixed_order,
     "lost-responses": lost_responses,
     "migrating": migrating,
     "outages": outages,

@@ -336,6 +336,7 @@ pub mod caching {}
     doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
     doc = "[batching.md]: crate::guide::batching",
+    doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[decisions/breaker.md]: crate::guide::elsewhere#docs-decisions-breaker-md",
     doc = "[decisions/coordination.md]: crate::guide::elsewhere#docs-decisions-coordination-md",
     cfg_attr(
@@ -346,6 +347,7 @@ pub mod caching {}
     doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
     doc = "[grpc.md]: crate::guide::grpc",
     doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
+    doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
     doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
     cfg_attr(
         docsrs,
@@ -759,6 +761,7 @@ pub mod migrating {}
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
     doc = "[balancing.md#ejections-that-end-without-a-successful-probe]: crate::guide::balancing#ejections-that-end-without-a-successful-probe",
     doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
