@@ -23,15 +23,15 @@ async fn later_calls(config: BreakerConfig, pushback: Pushback) -> u32 {
     };
     let layer = BreakerLayer::new("upstream", config.min_calls(1)).unwrap();
     let service = layer.classify(classify).layer(Upstream);
-    let mut later = 0;
+    let mut count = 0;
     for _ in 0..60 {
         for position in 0..70 {
             let error = service.clone().oneshot(Act::fail()).await.unwrap_err();
-            later += u32::from(position > 0 && error.rejection().is_none());
+            count += u32::from(position > 0 && error.rejection().is_none());
         }
         advance(SECOND).await;
     }
-    later
+    count
 }
 
 #[tokio::test(start_paused = true)]

@@ -27,12 +27,11 @@ async fn reserve() {
     // A spawned task needs the context for its calls, and the span for its log lines.
     let new_trace = || TraceContext::root(&mainstay::Rng::thread());
     let context = TraceContext::current().unwrap_or_else(new_trace);
-    _ = tokio::spawn(context.in_scope(reorder()).in_current_span()).await;
-}
-
-async fn reorder() {
-    assert!(TraceContext::current().is_some()); // calls from here continue the trace
-    tracing::info!("reordering tea");
+    let task = async {
+        assert!(TraceContext::current().is_some()); // its calls continue the trace
+        tracing::info!("reordering tea");
+    };
+    _ = tokio::spawn(context.in_scope(task).in_current_span()).await;
 }
 
 #[tokio::main]
