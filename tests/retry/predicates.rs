@@ -186,6 +186,23 @@ async fn rejection_of_a_nested_client_counts_by_its_kind() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn nested_deadline_is_retried_only_with_the_error_layer() {
+    let attempts = AtomicU32::new(0);
+    let calls_nested = service_fn(async |()| {
+        attempts.fetch_add(1, Relaxed);
+        let rejection = Rejection::new(Kind::DeadlineExceeded, Executed::No, "mail".into());
+        Err::<(), BoxError>(Error::<DbError>::Rejected(rejection).into())
+    });
+    let retry = || layers().0.retry_if(|_: &BoxError| true);
+    retry().layer(calls_nested).oneshot(()).await.unwrap_err();
+    assert_eq!(attempts.swap(0, Relaxed), 1);
+
+    let wrapped = (retry(), mainstay::error::layer()).layer(calls_nested);
+    wrapped.oneshot(()).await.unwrap_err();
+    assert_eq!(attempts.load(Relaxed), 3);
+}
+
+#[tokio::test(start_paused = true)]
 async fn predicate_gets_an_own_stack_error_but_no_rejection() {
     fn is_busy(error: &AppError) -> bool {
         match error {
