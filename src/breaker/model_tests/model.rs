@@ -219,7 +219,9 @@ impl Model {
             return;
         }
         self.in_flight -= 1;
+        self.history.has_unread_success |= failed.is_none();
         if (failed.is_some() || slow) && matches!(self.mode, Mode::Closed(_)) {
+            self.history.read_shards();
             self.forget_expired(call);
             self.extend_expiry(call);
         }
@@ -318,6 +320,7 @@ impl Model {
     }
 
     pub(super) fn cancel(&mut self, call: Call) {
+        self.history.read_shards();
         let age = self.now - call.started;
         let fails = match self.config.cancelled {
             Cancelled::Ignore => false,
