@@ -1028,6 +1028,8 @@ pub mod tracing {}
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[grpc.md#single-layers]: crate::guide::grpc#single-layers",
     doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
+    doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
+    doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
     doc = "[migrating.md#choose-what-happens-in-an-outage]: crate::guide::migrating#choose-what-happens-in-an-outage",
     doc = "[migrating.md#towers-layers-in-axum]: crate::guide::migrating#towers-layers-in-axum",
     doc = "[operations.md#logs]: crate::guide::operations#logs",

@@ -27,6 +27,19 @@ async fn empty_records_are_never_evicted() {
     assert_eq!(store.snapshot().done(), 3005);
 }
 
+#[tokio::test(start_paused = true)]
+async fn evicting_store_keeps_results_only_if_records_fit() {
+    let config = MemoryStoreConfig::default().evict_oldest(true);
+    for (records, results) in [(usize::MAX, 0), (50, 50)] {
+        let store = MemoryStore::new(config.clone().bytes(100 * KEY).records(records)).unwrap();
+        for key in 0..300 {
+            done(&store, key, KEY).await;
+        }
+        let held = store.snapshot();
+        assert_eq!(held.done() - held.tombstones(), results, "{held:?}");
+    }
+}
+
 /// Stores a result of 1 MiB in a store that is full of smaller records. Returns how many of them
 /// were demoted, and whether the large result was stored.
 async fn after_a_large_result(records: usize, bytes: usize) -> (usize, bool) {
