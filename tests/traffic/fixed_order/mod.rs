@@ -78,7 +78,8 @@ fn extra_probe_saves_healthy_calls_for_little_load() {
 
     assert!(mean_load(&with) <= 1.1 * mean_load(&without));
     for ((scenario, with), without) in scenarios.iter().zip(with).zip(without) {
-        let (with, without) = (with.outage_load, without.outage_load);
+        let with = with.outage_load;
+        let without = without.outage_load;
         assert!(with <= 2 * without, "{with}, {without}: {scenario:?}");
     }
 }
