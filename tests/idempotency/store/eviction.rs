@@ -28,7 +28,7 @@ async fn empty_records_are_never_evicted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn evicting_store_keeps_results_only_if_records_fit() {
+async fn evict_oldest_keeps_results_only_with_a_key_limit() {
     let config = MemoryStoreConfig::default().evict_oldest(true);
     for (records, results) in [(usize::MAX, 0), (50, 50)] {
         let store = MemoryStore::new(config.clone().bytes(100 * KEY).records(records)).unwrap();
