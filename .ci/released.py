@@ -40,6 +40,7 @@ COMMITS = [
     "128c2600",
     "a33ed12d",
     "402ba40a",
+    "5a24e727",
 ]
 # Only these commits' tests run. They extend the tests of earlier releases, and each set takes a quarter of an hour.
 WITH_TESTS = COMMITS[-2:]
