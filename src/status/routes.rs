@@ -89,8 +89,7 @@ async fn status(
     OriginalUri(uri): OriginalUri,
 ) -> Response {
     let content = rendered(&shared, Format::Page, Duration::ZERO).await;
-    let rng = Rng::thread();
-    let nonce = format!("{:016x}{:016x}", rng.bits(), rng.bits());
+    let nonce = format!("{:032x}", Rng::thread().unique());
     let policy = format!(
         "default-src 'none'; script-src 'nonce-{nonce}'; style-src 'nonce-{nonce}'; \
          connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \

@@ -136,7 +136,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
             id,
             version: self.worker.version,
             fingerprint,
-            revision: i64::try_from(Rng::thread().bits() >> 2).unwrap_or_default(),
+            revision: i64::try_from(Rng::thread().unique() >> 66).unwrap_or_default(),
             status: Status::Running,
             claims: 0,
             data: progress.write(),

@@ -146,7 +146,7 @@ impl KubernetesConfig {
         Ok(Settings {
             timing,
             namespace: namespace.to_owned(),
-            identity: format!("{holder}_{:016x}", Rng::thread().bits()),
+            identity: format!("{holder}_{:016x}", Rng::thread().unique() >> 64u32),
             poll_interval,
             clock: self.clock,
         })

@@ -108,7 +108,7 @@ impl RegisterStore {
     /// Returns [`Error::RegisterReplicaExists`] if the database has a replica with this id, and
     /// [`Error::NotMigrated`] if the role must not create the missing tables.
     pub async fn create<P: Driver>(database: &Database<P>, id: ReplicaId) -> Result<Self, Error> {
-        let store = Self::new(database, id, (Rng::thread().bits() >> 32) as u32);
+        let store = Self::new(database, id, (Rng::thread().unique() >> 96) as u32);
         migrations::apply(&database.server(), &database.tables, &MIGRATIONS).await?;
         let (replica, incarnation) = (i64::from(id.0), i64::from(store.incarnation));
         let parameters: [Parameter<'_>; 2] = [(&replica, Type::INT8), (&incarnation, Type::INT8)];

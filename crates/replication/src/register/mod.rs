@@ -207,8 +207,7 @@ impl Register {
         let next = found.map_or(0, |tag| tag.counter).saturating_add(1);
         let clock = self.config.clock.as_ref();
         let counter = clock.map_or(next, |clock| clock.tick().number().max(next));
-        let rng = &self.config.rng;
-        let nonce = (u128::from(rng.bits()) << 64) | u128::from(rng.bits());
+        let nonce = self.config.rng.unique();
         let tag = Tag { counter, nonce };
         self.observe(tag);
         tag

@@ -48,7 +48,7 @@ impl MemoryStore {
     pub fn new(id: ReplicaId) -> Self {
         Self {
             id,
-            incarnation: (Rng::thread().bits() >> 32) as u32,
+            incarnation: (Rng::thread().unique() >> 96) as u32,
             max_bytes: 256 << 20,
             state: Mutex::default(),
         }
