@@ -51,6 +51,13 @@ impl Events {
         self.log.0.lock().unwrap().clone()
     }
 
+    /// Returns the fields of the warnings that contain `text`.
+    pub fn warnings_with(&self, text: &str) -> Vec<String> {
+        let lines = self.lines().into_iter();
+        let found = lines.filter(|line| line.level == Level::WARN && line.fields.contains(text));
+        found.map(|line| line.fields).collect()
+    }
+
     /// Returns the fields of all events so far.
     pub fn fields(&self) -> Vec<String> {
         self.lines().into_iter().map(|line| line.fields).collect()
