@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use http::{Method, Request, Response, StatusCode};
 use http_body::Body as _;
 use http_body_util::BodyExt;
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use mainstay::breaker::{BreakerHandle, BreakerLayer};
 use mainstay::http::{
     BodyTimeoutConfig, BodyTimeoutLayer, CollectBodyLayer, CollectedBody, RespondLayer,
@@ -230,5 +232,29 @@ async fn gateway_returns_502_for_a_bad_upstream_body() {
             .service(service_fn(move |_: Request<()>| respond(make)));
         let response: Response<CollectedBody> = http.oneshot(Request::new(())).await.unwrap();
         assert_eq!(response.status(), StatusCode::BAD_GATEWAY);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn not_modified_over_http2_is_not_too_large() {
+    let (ours, theirs) = tokio::io::duplex(1024);
+    tokio::spawn(async {
+        let mut connection = h2::server::handshake(theirs).await.unwrap();
+        while let Some(Ok((request, mut respond))) = connection.accept().await {
+            let head = Response::builder().status(&request.uri().path()[1..]);
+            let head = head.header("content-length", 5_000_000).body(());
+            respond.send_response(head.unwrap(), true).unwrap();
+        }
+    });
+    let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(ours));
+    let (sender, connection) = handshake.await.unwrap();
+    tokio::spawn(connection);
+    let transport = service_fn(move |request| sender.clone().send_request(request));
+    let client = (CollectBodyLayer::new("files"), error::layer()).layer(transport);
+    for status in [304, 204] {
+        let request = Request::get(format!("http://files/{status}")).body(String::new());
+        let response = client.clone().oneshot(request.unwrap()).await.unwrap();
+        assert_eq!(response.status(), status);
+        assert_eq!(response.into_body().into_bytes(), "");
     }
 }
