@@ -44,7 +44,8 @@ pub(super) struct Shared {
     results: [(Counter, Number); 5],
     fetched: Counter,
     failed: Counter,
-    warned: Once,
+    bypass_warning: Once,
+    redirect_warning: Once,
     /// `None` once the warning about too many misses has been logged.
     misses: Lock<Option<Misses>>,
     inner_layers: OnceLock<()>,
@@ -82,7 +83,8 @@ impl Shared {
             results,
             fetched: fetches("ok"),
             failed: fetches("error"),
-            warned: Once::new(),
+            bypass_warning: Once::new(),
+            redirect_warning: Once::new(),
             misses: Lock::new(Some(Misses::default())),
             inner_layers: OnceLock::new(),
             calls: Calls::new(labels, &[Kind::SharedCallFailed, Kind::DeadlineExceeded]),
@@ -129,9 +131,23 @@ impl Shared {
         }
     }
 
+    pub(super) fn warn_of_hidden_redirects(&self) {
+        self.redirect_warning.call_once(|| {
+            warning(
+                self.calls.labels(),
+                "the cache cannot see redirects, because a response of reqwest has lost its URL",
+                format_args!(
+                    "if the client follows a redirect, its target is stored under the requested \
+                     URL; enable mainstay's feature `reqwest`, and use `send_with` or \
+                     `ReqwestService`, or attach the URL with reqwest's `ResponseBuilderExt::url`"
+                ),
+            );
+        });
+    }
+
     pub(super) fn note_bypass(&self, reason: Bypass) {
         if let Bypass::Identity { place, remedy } = reason {
-            self.warned.call_once(|| {
+            self.bypass_warning.call_once(|| {
                 warning(
                     self.calls.labels(),
                     "requests bypass the cache",

@@ -87,6 +87,11 @@ pub trait Rules<Req, Res>: Storage {
     /// Turns a caller's request into the request of a fetch.
     fn detach(_request: &mut Req, _stale: Option<&Self::Value>) {}
 
+    /// Returns true if the transport may have followed a redirect that the response does not show.
+    fn may_hide_redirect(_response: &Res) -> bool {
+        false
+    }
+
     fn read(
         response: Res,
         fetch: Fetched<'_, Self>,

@@ -20,6 +20,8 @@
 //! | **the names of tower's and tower-http's layers** | whether a rejection releases an idempotency key | the key stays claimed | `type_names` |
 //! | **the name of octocrab's body** | whether a clone is a whole request | the body's public name still matches | `tests/sdks/tests` |
 //! | the names of `Response` and `Identity` | two warnings | a warning is missing | `type_names` |
+//! | the names of the clients' errors | a warning about a missing feature | the warning is missing | `client_errors` |
+//! | the names of reqwest's body and URL extension | a warning about redirects | the warning is missing, or false | `tests/cache/redirects.rs` |
 //! | **the texts of hyper's and hyper-util's errors** | whether a request ran, and whether it counts | the request may have run | `error_texts`, `tests/transport` |
 //! | **the text of a connector's error** | whether a POST was never sent | the POST is not sent again | `error_texts` |
 //! | **the text of reqwest's client** | the user of a cache or a switch | the cache is bypassed, and the switch sees no user | `client_text`, `tests/cache/clients.rs` |
@@ -29,6 +31,7 @@
 //! | **reqwest drops a body when it follows a 301, 302 or 303** | whether a POST was redirected | the URL and the address still show it, unless they are the same | `tests/reqwest_and_functions/send_with.rs`, `tests/balance/failover.rs` |
 //! | **reqwest wakes its own task when it follows a redirect** | whether a POST was redirected, if the body does not show it | as in the row above | `tests/reqwest_and_functions/redirects.rs` |
 
+pub(crate) mod client_errors;
 #[cfg(all(feature = "reqwest", feature = "stack"))]
 pub(crate) mod client_text;
 #[cfg(feature = "hyper")]

@@ -17,6 +17,7 @@ use tower::{Layer, ServiceExt};
 
 use crate::clients::{client, stack_with};
 use crate::fixtures::HOUR;
+use crate::support::Events;
 use crate::web::{HttpCache, config, headers, http};
 
 #[derive(Clone, Copy, Debug)]
@@ -169,5 +170,38 @@ async fn invalidation_finds_a_url_that_reqwest_has_normalised() {
         assert_eq!(get(path, "ann").await, first);
         cache.invalidate(&format!("{origin}{path}").parse().unwrap());
         assert_ne!(get(path, "ann").await, first);
+    }
+}
+
+const WARNING: &str = "cannot see redirects";
+
+#[tokio::test]
+async fn transport_that_keeps_the_url_does_not_warn() {
+    let events = Events::capture();
+    for way in WAYS {
+        let get = getter(way, &http(config()).shared(), serve(|_, _| fresh()).await);
+        assert_eq!(get("/", "ann").await, "/ 1");
+    }
+    assert_eq!(events.warnings_with(WARNING), [""; 0]);
+}
+
+#[tokio::test]
+async fn stored_responses_without_their_url_warn_once() {
+    let events = Events::capture();
+    let origin = serve(|request, _| match request.uri().path() {
+        "/unstored" => (200, "cache-control: no-store".to_owned()),
+        _ => fresh(),
+    })
+    .await;
+    let transport = tower::service_fn(async |request: http::Request<String>| {
+        let response = client(None).execute(request.try_into()?).await;
+        response.map(http::Response::<reqwest::Body>::from)
+    });
+    let stack = mainstay::stack::Stack::client("files").cache(http(config()));
+    let service = stack.build().unwrap().service(transport);
+    for (path, warnings) in [("unstored", 0), ("first", 1), ("second", 1)] {
+        let request = http::Request::get(format!("{origin}/{path}")).body(String::new());
+        service.clone().oneshot(request.unwrap()).await.unwrap();
+        assert_eq!(events.warnings_with(WARNING).len(), warnings, "{path}");
     }
 }

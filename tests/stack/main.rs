@@ -5,6 +5,7 @@ pub mod support;
 
 mod advice;
 mod batch_mode;
+mod batch_stalls;
 mod builder;
 mod custom_layers;
 mod deadlines;
@@ -23,6 +24,7 @@ mod file_reloads;
 mod file_sample;
 mod file_sources;
 mod file_watch;
+mod file_watch_end;
 mod layers;
 mod overrides;
 mod per_key;

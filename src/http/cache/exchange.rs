@@ -13,6 +13,7 @@ use http_body::Body;
 
 use crate::cache::{Bypass, CacheStatus, Entry, Fetched, Miss, Read, Reuse, Route, Rules};
 use crate::context::{Deadline, Priority};
+use crate::guess::type_names::is_reqwest_body_without_url;
 use crate::http::ReadBody;
 use crate::http::buffer::{BodyBuffer, ReadEnd};
 use crate::time::{self, Instant, Timer};
@@ -109,6 +110,10 @@ where
         for (name, value) in stale.into_iter().flat_map(Stored::conditions) {
             drop(headers.try_insert(name, value));
         }
+    }
+
+    fn may_hide_redirect(response: &Response<B>) -> bool {
+        is_reqwest_body_without_url(response)
     }
 
     async fn read(response: Response<B>, fetch: Fetched<'_, Self>) -> Read<Self, Self::Response> {

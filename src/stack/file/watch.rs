@@ -1,13 +1,17 @@
-//! Polls a settings file for changes.
+//! Runs the task of a watch, which polls a settings file for changes.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::thread;
 use std::time::Duration;
 
 use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::stack::Registry;
+use crate::telemetry::WatchState;
 use crate::time::runtime;
+use crate::value::Name;
 
 use super::document::Origin;
 use super::text::{self, Contents};
@@ -24,20 +28,72 @@ const DEBOUNCE: Duration = Duration::from_millis(250);
 #[must_use = "dropping it stops the watch"]
 pub struct FileWatch {
     task: AbortHandle,
+    /// `None` only during the drop.
+    state: Option<Arc<WatchState>>,
 }
 
 impl FileWatch {
-    pub(super) fn start(registry: Registry, path: PathBuf) -> Self {
-        let task = runtime::current("registry").spawn(watch(registry, path));
-        Self {
-            task: task.abort_handle(),
-        }
+    pub(super) fn start(registry: &Registry, path: PathBuf) -> Self {
+        let source = path.display().to_string();
+        registry.spawn_watch(source.into(), watch(registry.clone(), path))
     }
 }
 
 impl Drop for FileWatch {
     fn drop(&mut self) {
+        // Dropped first, so that the end of the task causes no warning.
+        self.state = None;
         self.task.abort();
+    }
+}
+
+impl Registry {
+    /// Runs `watch` until the result is dropped. If the runtime ends first, the next call of a
+    /// stack logs a warning. It is public only for `mainstay-etcd`.
+    #[doc(hidden)]
+    pub fn spawn_watch(
+        &self,
+        source: Name,
+        watch: impl Future<Output = ()> + Send + 'static,
+    ) -> FileWatch {
+        let runtime = runtime::current("registry");
+        let state = self.watches.add(source);
+        let mut guard = TaskGuard {
+            registry: self.clone(),
+            state: Arc::downgrade(&state),
+        };
+        let task = runtime.spawn(async move {
+            watch.await;
+            guard.disarm();
+        });
+        FileWatch {
+            task: task.abort_handle(),
+            state: Some(state),
+        }
+    }
+}
+
+/// Records that the runtime has dropped the task of a watch which the user still holds.
+struct TaskGuard {
+    registry: Registry,
+    state: Weak<WatchState>,
+}
+
+impl TaskGuard {
+    fn disarm(&mut self) {
+        self.state = Weak::new();
+    }
+}
+
+impl Drop for TaskGuard {
+    fn drop(&mut self) {
+        let Some(state) = self.state.upgrade().filter(|_| !thread::panicking()) else {
+            return;
+        };
+        self.registry.watches.record_end(&state);
+        for stack in self.registry.stacks() {
+            stack.report_calls_to(&self.registry.watches);
+        }
     }
 }
 

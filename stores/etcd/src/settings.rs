@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::{Client, ConnectOptions, KeyValue};
-use mainstay::stack::Registry;
+use mainstay::stack::{FileWatch, Registry};
 use mainstay::{ConfigError, Name};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
@@ -47,7 +47,7 @@ const PAUSE_AFTER_REJECTION: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 #[must_use = "dropping it stops the watch"]
 pub struct SettingsWatch {
-    _task: JoinSet<()>,
+    _task: FileWatch,
 }
 
 impl SettingsWatch {
@@ -88,8 +88,8 @@ impl SettingsWatch {
             started: Some(started),
             report_at: Instant::now().checked_add(START_WAIT),
         };
-        let mut task = JoinSet::new();
-        task.spawn(source.run(endpoints, options));
+        let name = source.name.clone().into();
+        let task = registry.spawn_watch(name, source.run(endpoints, options));
         // The sender is dropped after the first report to the registry.
         start.await.map_or(Ok(Self { _task: task }), Err)
     }

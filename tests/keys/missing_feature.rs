@@ -1,0 +1,51 @@
+//! A client without its feature causes one warning. The step `keys` runs this test without the
+//! feature `hyper-util`, and the step `stores` runs it with that feature.
+
+#[path = "../support/events.rs"]
+#[expect(clippy::missing_panics_doc, reason = "only tests call these functions")]
+pub mod events;
+
+use http::Request;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use mainstay::breaker::{BreakerConfig, BreakerLayer};
+use mainstay::retry::RetryLayer;
+use mainstay::stack::Stack;
+use mainstay::{Failure, Outcome, transport};
+use tower::{BoxError, Layer as _, Service, ServiceExt as _};
+
+use events::Events;
+
+/// Sends requests without a host, and returns the warnings about the feature.
+async fn warnings(service: impl Service<Request<String>> + Clone) -> usize {
+    let events = Events::capture();
+    for _ in 0..3 {
+        assert!(service.clone().oneshot(Request::default()).await.is_err());
+    }
+    events.warnings_with("feature `hyper-util`").len()
+}
+
+#[tokio::test(start_paused = true)]
+async fn client_error_warns_once_if_it_cannot_be_classified() {
+    let client = Client::builder(TokioExecutor::new()).build_http::<String>();
+    let error = client.request(Request::default()).await.unwrap_err();
+    let expected = usize::from(transport::outcome(&error) != Outcome::Ignored);
+
+    let stack = Stack::client("stack").build().unwrap();
+    assert_eq!(warnings(stack.service(client.clone())).await, expected);
+
+    let boxed = client.clone().map_err(BoxError::from);
+    let breaker = BreakerLayer::http("breaker", BreakerConfig::default()).unwrap();
+    assert_eq!(warnings(breaker.layer(boxed.clone())).await, expected);
+    let retry = |name| RetryLayer::http(name, 2).unwrap();
+    assert_eq!(
+        warnings(retry("retry").layer(boxed.clone())).await,
+        expected
+    );
+
+    let classify = |_: Result<&_, &BoxError>| Outcome::Failure(Failure::transient());
+    let own_classifier = retry("classifier").classify(classify).layer(boxed);
+    assert_eq!(warnings(own_classifier).await, 0);
+    let wrapped = client.map_err(|error| BoxError::from(std::io::Error::other(error)));
+    assert_eq!(warnings(retry("wrapped").layer(wrapped)).await, 0);
+}
