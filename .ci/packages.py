@@ -4,6 +4,7 @@
 
 1. prepare_release.py gives the clone its published form, and all crates are packaged from it.
 2. All packages compile with all their features, with the lowest version of each direct dependency that resolves.
+   One dependency can raise the version of another, so single features and crates are checked too.
 3. Their docs build with the flag of docs.rs, and have no dead link.
 4. The README's programs run against the unpacked packages, and against the clone's git URL and tag.
 """
@@ -133,27 +134,51 @@ def wait_for(port: int) -> None:
     sys.exit("the README's server does not listen")
 
 
-def check_lowest(folder: Path, unpacked: dict[str, Path]) -> None:
-    """Indirect dependencies stay at their newest versions: many crates do not build with their own lowest ones."""
-    lines = '[dependencies]\nk8s-openapi = { version = "0.29", features = ["earliest"] }\n'
-    for name, path in unpacked.items():
-        lines += f'{name} = {{ version = "0.1", features = {json.dumps([*manifest_of(path).get("features", [])])} }}\n'
+def pin_lowest(folder: Path, features: dict[str, list[str]], unpacked: dict[str, Path]) -> set[str]:
+    """Writes a package that uses these crates and features. Returns the versions of their direct dependencies.
+
+    Indirect dependencies stay at their newest versions: many crates do not build with their own lowest ones.
+    """
+    lines = "[dependencies]\n"
+    if "mainstay-kubernetes" in features:
+        lines += 'k8s-openapi = { version = "0.29", features = ["earliest"] }\n'
+    for name, enabled in features.items():
+        lines += f'{name} = {{ version = "0.1", default-features = false, features = {json.dumps(enabled)} }}\n'
     write_package(folder, lines, unpacked)
     cargo(folder, "generate-lockfile", "-Zminimal-versions", RUSTC_BOOTSTRAP="1")
     metadata = json.loads(cargo(folder, "metadata", "--format-version", "1"))
     packages = {package["id"]: package for package in metadata["packages"]}
     ours = [node for node in metadata["resolve"]["nodes"] if packages[node["id"]]["name"] in unpacked]
     direct = [packages[key] for key in sorted({key for node in ours for key in node["dependencies"]})]
+    pinned = set()
     for number, package in enumerate(package for package in direct if package["name"] not in unpacked):
         name, version = package["name"], package["version"]
         if name == "k8s-openapi":
             lines = lines.replace('version = "0.29"', f'version = "={version}"', 1)
         else:
             lines += f'lowest-{number} = {{ package = "{name}", version = "={version}", default-features = false }}\n'
-        print(name, version)
+        pinned.add(f"{name} {version}")
     write_package(folder, lines, unpacked)
     (folder / "Cargo.lock").unlink()
+    return pinned
+
+
+def check_lowest(folder: Path, unpacked: dict[str, Path]) -> None:
+    """Checks all features together, and then each feature or crate that alone allows a lower version."""
+    features = {name: [*manifest_of(path).get("features", [])] for name, path in unpacked.items()}
+    checked = pin_lowest(folder, features, unpacked)
+    print(f"all features: {', '.join(sorted(checked))}", flush=True)
     cargo(folder, "check")
+    # Each version is compiled once, so the first selection has all code that can meet the lowest serde.
+    selections = [{"mainstay": ["status", "cache", "chaos", "coordination", "grpc", "idempotency"]}]
+    selections += [{"mainstay": [feature]} for feature in features["mainstay"] if feature != "full"]
+    selections += [{name: []} for name in unpacked]
+    alone = folder.with_name("lowest-alone")
+    for selection in selections:
+        if lower := pin_lowest(alone, selection, unpacked) - checked:
+            print(f"{selection}: {', '.join(sorted(lower))}", flush=True)
+            cargo(alone, "check")
+            checked |= lower
     print(f"{len(unpacked)} packages compile with these versions")
 
 
