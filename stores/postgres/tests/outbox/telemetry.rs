@@ -1,15 +1,25 @@
 //! Relays count what they deliver, and measure the oldest message that waits.
 
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 use mainstay::{Executed, Kind, Rejection};
 use mainstay_postgres::outbox::{Delivery, Message, Relay};
+use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tower::{BoxError, service_fn};
 
 use super::{Fixture, a_while, eventually, quick};
+
+async fn respond(delivery: Delivery) -> Result<(), BoxError> {
+    match &delivery.message().payload()[..] {
+        b"good" => Ok(()),
+        b"bad" => Err("cannot read it".into()),
+        _ => Err(Rejection::new(Kind::CircuitOpen, Executed::No, "broker".into()).into()),
+    }
+}
 
 #[tokio::test]
 async fn outcomes_and_the_oldest_message_are_measured() {
@@ -21,13 +31,7 @@ async fn outcomes_and_the_oldest_message_are_measured() {
     let client = fixture.pool.get().await.unwrap();
     client.batch_execute(&age).await.unwrap();
 
-    let service = service_fn(|delivery: Delivery| async move {
-        match &delivery.message().payload()[..] {
-            b"good" => Ok(()),
-            b"bad" => Err(BoxError::from("cannot read it")),
-            _ => Err(Rejection::new(Kind::CircuitOpen, Executed::No, "broker".into()).into()),
-        }
-    });
+    let service = service_fn(respond);
     let config = quick().attempts(NonZeroU32::new(3).unwrap());
     let recorder = DebuggingRecorder::new();
     let relay = metrics::with_local_recorder(&recorder, || {
@@ -84,4 +88,56 @@ async fn gauges_show_a_stopped_key_after_the_relay_has_ended() {
         is_above("oldest_seconds", 3599.0) && is_above("set_aside_messages", 0.5)
     })
     .await;
+}
+
+/// Deletes all of its series on request, as an exporter does after its `idle_timeout`.
+#[derive(Default)]
+struct Expiring(RefCell<DebuggingRecorder>);
+
+impl Recorder for Expiring {
+    fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+    fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+    fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+
+    fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
+        self.0.borrow().register_counter(key, metadata)
+    }
+
+    fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
+        self.0.borrow().register_gauge(key, metadata)
+    }
+
+    fn register_histogram(&self, _: &Key, _: &Metadata<'_>) -> Histogram {
+        Histogram::noop()
+    }
+}
+
+#[tokio::test]
+async fn deleted_series_return_with_their_next_update() {
+    let fixture = Fixture::new().await;
+    let recorder = Expiring::default();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    let config = quick().attempts(NonZeroU32::new(2).unwrap());
+    let config = config.lease(Duration::from_secs(60));
+    let relay = Relay::new(
+        "broker",
+        fixture.outbox.clone(),
+        service_fn(respond),
+        config,
+    );
+    recorder.0.take();
+
+    let messages = ["good", "bad", "early"].map(|payload| Message::new("t", payload));
+    fixture.commit(messages).await;
+    tokio::spawn(relay.unwrap().run(std::future::pending()));
+    let series = |prefix: &str| {
+        let all = recorder.0.borrow().snapshotter().snapshot().into_vec();
+        let names = all.iter().map(|(key, ..)| key.key().name());
+        names.filter(|name| name.starts_with(prefix)).count()
+    };
+    // Four outcomes and two gauges.
+    eventually(async || series("mainstay_postgres_outbox_") == 6).await;
+
+    recorder.0.take();
+    eventually(async || series("mainstay_postgres_outbox_deliveries_total") > 0).await;
 }
