@@ -99,9 +99,12 @@ impl<P: Driver> Database<P> {
     /// earlier versions continue to work. It needs no right to create anything if an administrator
     /// has applied [`Tables::script`]. It logs a warning if the role may not use a table.
     ///
+    /// The migration for [logical replication](crate::operations#logical-replication) is optional.
+    /// If the role must not alter its table, or the table stays locked, this logs a warning instead.
+    ///
     /// # Errors
     /// Returns an error if the database cannot be reached, or if something is missing and the role
-    /// must not create it. All migrations or none are applied.
+    /// must not create it. All required migrations or none are applied.
     pub async fn migrate(&self) -> Result<(), Error> {
         migrations::apply(&self.server(), &self.tables, &migrations::BASE).await
     }

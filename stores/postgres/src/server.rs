@@ -299,7 +299,7 @@ fn begin(limit: Duration, settings: &[&str]) -> Arc<str> {
 }
 
 /// Returns true if the same transaction can succeed when other transactions have ended.
-fn is_conflict(error: &Error) -> bool {
+pub(crate) fn is_conflict(error: &Error) -> bool {
     matches!(error, Error::OpenTransaction)
         || error.is(&SqlState::LOCK_NOT_AVAILABLE)
         || error.is(&SqlState::T_R_DEADLOCK_DETECTED)

@@ -18,6 +18,10 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 use tokio_postgres::{Config, NoTls};
 
+/// A query that returns false on PostgreSQL 13.
+pub(crate) const IS_14_OR_LATER: &str =
+    "SELECT current_setting('server_version_num')::integer >= 140000";
+
 impl events::Events {
     /// Returns the number of warnings that contain `text`.
     pub(crate) fn warnings(&self, text: &str) -> usize {
@@ -30,7 +34,7 @@ impl events::Events {
 /// A server with an empty database. Dropping this kills the server and removes its files.
 pub(crate) struct Postgres {
     pub(crate) server: Server,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 impl Postgres {
@@ -42,10 +46,7 @@ impl Postgres {
     /// The same with settings, such as `deadlock_timeout=1s`.
     pub(crate) async fn start_with(settings: &[&str]) -> Self {
         let Engine { server, folder } = mainstay_store_tests::postgres(settings).await;
-        let postgres = Self {
-            server,
-            _folder: folder,
-        };
+        let postgres = Self { server, folder };
         postgres.accepts_connections().await;
         postgres
     }
@@ -60,6 +61,17 @@ impl Postgres {
     /// Returns a pool of connections to the server.
     pub(crate) fn pool(&self) -> Pool {
         pool(self.server.address(), 16)
+    }
+
+    /// Returns a pool without timeouts, which a busy machine cannot make fail.
+    pub(crate) fn patient_pool(&self) -> Pool {
+        let manager = Manager::new(config(self.server.address()), NoTls);
+        Pool::builder(manager).max_size(16).build().unwrap()
+    }
+
+    /// Returns the server's log.
+    pub(crate) fn log(&self) -> String {
+        fs::read_to_string(self.folder.path().join("log")).unwrap()
     }
 
     /// Returns the database with its tables.

@@ -6,10 +6,12 @@ mod drivers;
 mod first_release;
 mod late_writes;
 mod leaders;
+mod logical_replication;
 mod pools;
 mod production;
 mod random;
 mod replaced;
+mod replica_identity;
 mod rollbacks;
 mod standby;
 #[path = "../support/mod.rs"]

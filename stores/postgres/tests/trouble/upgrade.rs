@@ -15,10 +15,11 @@ use super::support::{Postgres, config};
 use super::{claim, count, record, timing};
 
 const HOUR: i64 = 3_600_000_000;
-const RIGHTS: &str = "CREATE ROLE service LOGIN; GRANT USAGE ON SCHEMA mainstay TO service;
+pub(super) const RIGHTS: &str =
+    "CREATE ROLE service LOGIN; GRANT USAGE ON SCHEMA mainstay TO service;
     GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA mainstay TO service";
 
-fn service(postgres: &Postgres) -> Pool {
+pub(super) fn service(postgres: &Postgres) -> Pool {
     let mut config = config(postgres.server.address());
     config.user("service");
     Pool::builder(Manager::new(config, NoTls)).build().unwrap()
