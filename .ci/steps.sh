@@ -504,6 +504,26 @@ step_debezium() {
         tested cargo test "${others[@]}" --test debezium -- --include-ignored --nocapture
 }
 
+# The tests of mainstay-postgres, on the oldest and the newest PostgreSQL that it supports. They prefer the server on PATH.
+# It selects only that package, because the other members have test binaries of the same names.
+step_postgres-versions() {
+    local version
+    need_programs postgresql pgbouncer faketime
+    command -v micromamba >/dev/null || {
+        echo 'put micromamba on PATH, which installs the servers'
+        return 1
+    }
+    # Under root, the servers run as the user postgres, who may be unable to reach the target folder.
+    chmod o+x "$scratch"
+    for version in 13 18; do
+        local programs=$scratch/postgres-$version
+        micromamba create --quiet --yes --prefix "$programs" --channel conda-forge "postgresql=$version"
+        "$programs/bin/postgres" --version
+        PATH=$programs/bin:$PATH tested cargo test --locked --package mainstay-postgres --all-features \
+            --tests --no-fail-fast -- "${skip_timed[@]}"
+    done
+}
+
 # The Lease store, with a real kube-apiserver. It shares no build with the other steps.
 step_kubernetes() {
     local programs=$target/kubernetes-programs crate=(--locked --manifest-path stores/kubernetes/Cargo.toml)

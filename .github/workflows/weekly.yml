@@ -37,6 +37,7 @@ jobs:
           - packages
           - pages
           - platforms
+          - postgres-versions
           - quoted-figures
           - real-time
           - released
@@ -60,7 +61,7 @@ jobs:
         with:
           cache: examples
           save: "false"
-      - if: matrix.step == 'kubernetes'
+      - if: matrix.step == 'kubernetes' || matrix.step == 'postgres-versions'
         uses: mamba-org/setup-micromamba@v2
       # Chromium's sandbox needs user namespaces, which this image forbids (actions/runner-images#12096).
       - if: matrix.step == 'status-page'

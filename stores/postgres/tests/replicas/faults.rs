@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 use tokio_postgres::IsolationLevel::RepeatableRead;
 
 use super::Read::{Primary, Replica};
+use super::support::IS_14_OR_LATER;
 use super::{
     LONG, Node, READ, SHORT, config, eventually, execute, insert, orphans, part, pool, read,
     reasons, replicas, routes, served, try_read, waiting, write,
@@ -84,7 +85,10 @@ async fn reads_stay_correct_after_failed_and_cancelled_calls() {
     interrupted_read_runs_on_the_primary(&primary, &replica).await;
     super::drivers::sqlx_survives_faults(&primary, &replica).await;
     routes::read_that_needs_the_primary_runs_there(&primary, &replica).await;
-    orphans::cancelled_statements_end(&primary, &replica).await;
+    // PostgreSQL 13 does not notice a closed connection during a statement.
+    if primary.value(IS_14_OR_LATER).await {
+        orphans::cancelled_statements_end(&primary, &replica).await;
+    }
     orphans::wait_for_a_standby_is_not_ended(&primary).await;
     replicas_serve_without_the_primary(primary, &replica).await;
 }

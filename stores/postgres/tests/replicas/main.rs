@@ -117,7 +117,13 @@ impl Node {
 
     async fn pause_replay(&self) {
         self.run("SELECT pg_wal_replay_pause()").await;
-        let paused = "pg_get_wal_replay_pause_state() = 'paused'";
+        // PostgreSQL 13 has no `pg_get_wal_replay_pause_state`, and pauses only at its next record.
+        // Until then, it waits for that record.
+        let paused = if self.value(support::IS_14_OR_LATER).await {
+            "pg_get_wal_replay_pause_state() = 'paused'"
+        } else {
+            "SELECT wait_event LIKE 'Recovery%' FROM pg_stat_activity WHERE backend_type = 'startup'"
+        };
         self.until(paused).await;
     }
 

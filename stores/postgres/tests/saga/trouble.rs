@@ -24,7 +24,7 @@ fn log(pool: impl Driver, limit: Duration) -> PostgresLog {
 
 #[tokio::test]
 async fn lost_replies_neither_lose_nor_double_an_effect() {
-    let (postgres, _) = server(&[]).await;
+    let (postgres, _) = server(&["log_connections=on"]).await;
     let proxy = Proxy::new(postgres.server.address()).await;
     let (address, limit) = (proxy.address(), Duration::from_secs(5));
     let participant = Participant::new(pool(address, 4), Duration::ZERO);
@@ -47,8 +47,7 @@ async fn lost_replies_neither_lose_nor_double_an_effect() {
     let admin = postgres.pool().get().await.unwrap();
     audit(&admin, orders.into()).await;
     // Each lost reply has closed a connection.
-    let reconnected = "pg_stat_database WHERE sessions > 25";
-    eventually(async || count(&admin, reconnected).await > 0).await;
+    eventually(async || postgres.log().matches("connection authorized").count() > 25).await;
 }
 
 #[tokio::test]
@@ -143,7 +142,14 @@ async fn start_waits_again_after_its_stalled_session_is_ended() {
     let log = PostgresLog::new(&database.time_limit(Duration::from_secs(30)));
     let sagas = Runner::new(saga, log.clone(), config()).unwrap();
     let waiting = "pg_stat_activity WHERE wait_event = 'SyncRep'";
-    let terminate = format!("SELECT pg_terminate_backend(pid, 60000) FROM {waiting}");
+    // In PostgreSQL 13, `pg_terminate_backend` cannot wait for the end of the session.
+    let terminate = async || {
+        let signal = format!("SELECT pid, pg_terminate_backend(pid) FROM {waiting}");
+        for row in admin.query(&signal, &[]).await.unwrap() {
+            let session = format!("pg_stat_activity WHERE pid = {}", row.get::<_, i32>(0));
+            eventually(async || count(&admin, &session).await == 0).await;
+        }
+    };
     set_standby(&admin, "absent").await;
     // The setting has reached the server when the start of another saga waits.
     let probe = Saga::new("probe", 1).then("a", async |_, order: i32| Ok(order));
@@ -156,11 +162,11 @@ async fn start_waits_again_after_its_stalled_session_is_ended() {
     })
     .await;
     sleep(Duration::from_millis(200)).await;
-    admin.batch_execute(&terminate).await.unwrap();
+    terminate().await;
 
     let start = tokio::spawn(async move { sagas.start("7", 7).await?.outcome().await });
     eventually(async || count(&admin, waiting).await > 0).await;
-    admin.batch_execute(&terminate).await.unwrap();
+    terminate().await;
     // The primary has the row now, and the standby has not.
     assert_eq!(count(&admin, "mainstay.sagas WHERE id = '7'").await, 1);
     eventually(async || count(&admin, waiting).await > 0).await;

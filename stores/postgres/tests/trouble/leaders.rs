@@ -8,7 +8,7 @@ use mainstay_store_tests::Proxy;
 use tokio::time::sleep;
 use tokio_postgres::IsolationLevel::{ReadCommitted, RepeatableRead, Serializable};
 
-use super::support::{Postgres, pool};
+use super::support::{IS_14_OR_LATER, Postgres, pool};
 use super::{count, eventually, timing};
 
 const SLEEPING: &str = "pg_stat_activity WHERE wait_event = 'PgSleep'";
@@ -24,6 +24,7 @@ async fn statements_of_a_dead_or_hanging_leader_are_ended() {
             .unwrap()
             .timing(timing(2))
     };
+    let checks_connections: bool = admin.query_one(IS_14_OR_LATER, &[]).await.unwrap().get(0);
     for closes_connection in [true, false] {
         let (mut leader, mut next) = (lease(), lease());
         let mut client = pool(proxy.address(), 1).get().await.unwrap();
@@ -34,6 +35,8 @@ async fn statements_of_a_dead_or_hanging_leader_are_ended() {
             eventually(async || count(&admin, SLEEPING).await == 1).await;
             if closes_connection {
                 proxy.cut();
+            }
+            if closes_connection && checks_connections {
                 // The server notices this without a candidate.
                 eventually(async || count(&admin, SLEEPING).await == 0).await;
             }
