@@ -57,6 +57,15 @@ impl MemoryStoreConfig {
 
         /// Forgets the oldest finished key instead of rejecting a new one. A duplicate of the
         /// forgotten request **runs again**. Default: off.
+        ///
+        /// A store that runs out of `bytes` drops all its responses before it forgets a key. To
+        /// keep the responses, limit the number of keys with [`records`](Self::records), so that
+        /// the store never runs out of `bytes`.
+        ///
+        /// **Keys with an unknown outcome are never evicted.** After an outage of the handler, they
+        /// can take most of the store until their retention ends. New keys then evict each other,
+        /// so even a prompt retry can charge twice. If such keys fill the store, it rejects new
+        /// keys.
         pub const fn evict_oldest(evict_oldest: bool);
     }
 

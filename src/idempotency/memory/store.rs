@@ -62,19 +62,38 @@ const DEMOTIONS_BEFORE_ESTIMATE: usize = 64;
 ///
 /// > keys a second × retention in seconds × (576 + bytes of a record)
 ///
-/// | Keys a second | Remembered for | Keys alone | With records of 1 KiB |
+/// | Keys a second | Remembered for | Keys alone | With records of 1 kB |
 /// |---|---|---|---|
-/// | 1 | 24 h | 50 MB | 138 MB |
-/// | 5 | 24 h | 249 MB | 691 MB |
+/// | 1 | 24 h | 50 MB | 136 MB |
+/// | 5 | 24 h | 249 MB | 681 MB |
 /// | 10 | 24 h | 498 MB | 1.4 GB |
-/// | 100 | 1 h | 207 MB | 576 MB |
+/// | 100 | 1 h | 207 MB | 567 MB |
 ///
-/// The default is 256 MiB, enough for the keys of 5 requests a second for a day. The memory is a
-/// limit, and is not allocated in advance. If not all records fit, the oldest become tombstones:
-/// their duplicates are rejected and do not run.
+/// A store that is too small goes through these stages. The times are for the default of 256 MiB
+/// and ten keys a second, with records of 1 kB:
 ///
-/// A full store rejects new keys until old ones expire. Use a larger store then, or a
-/// shorter [`retention`](crate::idempotency::IdempotencyConfig::retention).
+/// | After about | The store |
+/// |---|---|
+/// | 5 h | drops the oldest responses, and keeps their keys as tombstones. Their duplicates do not run, and get 409 `result_unavailable` |
+/// | 10 h | needs 80 % of its size for the keys alone, and warns that it is nearly full |
+/// | 13 h | rejects all new keys with 503 `store_full`, until the first keys expire at 24 h |
+///
+/// To make room, raise [`bytes`](MemoryStoreConfig::bytes). It is a limit, and is not allocated in
+/// advance:
+///
+/// ```
+/// use mainstay::idempotency::{MemoryStore, MemoryStoreConfig};
+///
+/// let keys = 10 * 24 * 60 * 60; // ten a second, for a day
+/// let bytes = keys * (576 + 1000); // for responses of 1 kB, including their headers
+/// let _store = MemoryStore::new(MemoryStoreConfig::default().bytes(bytes))?;
+/// # Ok::<(), mainstay::ConfigError>(())
+/// ```
+///
+/// A shorter [`retention`](crate::idempotency::IdempotencyConfig::retention) helps too, but a
+/// duplicate that arrives after it runs again. With
+/// [`evict_oldest`](MemoryStoreConfig::evict_oldest), a full store forgets old keys, and their
+/// duplicates run again too.
 ///
 /// # Warnings
 /// Each warning names the setting to raise.
