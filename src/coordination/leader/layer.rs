@@ -62,6 +62,45 @@ use super::{LeaderConfig, LeaderOnly};
 /// # }
 /// ```
 ///
+/// # A route for the leader
+/// `http::route` adapts the layer to axum, and turns the rejection on the other nodes into a 503.
+/// There is no `LeaderLayer::http`: the layer does not read responses, so `new` works for every
+/// protocol.
+///
+/// The task that this program passes to `Shutdown::leader` never returns, so the node keeps the
+/// lease. The example also needs the feature `shutdown`, axum 0.8 and tower 0.5. Add the routes
+/// that every node serves, such as health checks, after `route_layer`.
+///
+/// ```no_run
+/// use axum::{Router, routing::post};
+/// use mainstay::coordination::{LeaderConfig, LeaderElection, LeaderLayer};
+/// use mainstay::http::route;
+/// use mainstay::shutdown::{Shutdown, ShutdownConfig};
+/// use std::future::pending;
+///
+/// fn app(election: &LeaderElection) -> Result<Router, mainstay::ConfigError> {
+///     let leader = LeaderLayer::new("orders", election.watch(), LeaderConfig::default())?;
+///     Ok(Router::new().route("/orders", post(async || "booked")).route_layer(route(leader)))
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), tower::BoxError> {
+///     let election = LeaderElection::in_folder("orders", "/var/lib/shop")?;
+///     let app = app(&election)?;
+///     let address = std::env::var("ADDRESS")?; // such as 0.0.0.0:3000
+///     let listener = tokio::net::TcpListener::bind(address).await?;
+///     Shutdown::new(ShutdownConfig::default())?
+///         .server("http", |stop| axum::serve(listener, app).with_graceful_shutdown(stop))
+///         .leader(&election, |_term| pending::<()>()) // campaigns, also after a lost term
+///         .run()
+///         .await?;
+///     Ok(())
+/// }
+/// ```
+///
+/// A handler gets the fencing token as `Extension<FencingToken>`. If the term ends while the
+/// handler runs, the handler is dropped, and the client gets a 504.
+///
 /// # How a call is handled
 /// `poll_ready` always succeeds. The layer asks the [`Seat`] in `call` whether this node leads.
 ///
