@@ -111,6 +111,8 @@
 //! | the stream of a response's body, which is polled after the handler has returned | make its calls `in_scope` |
 //! | a client layer inside a `Buffer`: the worker is a separate task | attach the context to the request; attached values pass through `Buffer` |
 //!
+//! The tasks of a [nested `block_on`](crate::context#inside-a-process) are an exception.
+//!
 //! # Sampling
 //! The service in which a trace starts decides whether the trace is recorded. All further services
 //! receive that decision. Services with OpenTelemetry's defaults follow it: they record only
@@ -167,6 +169,11 @@
 //! [`TraceServerLayer::b3`], the layer reads the single and the multiple B3 headers if there is no
 //! valid `traceparent`. Outgoing calls always use `traceparent`. A mesh that reads only B3 needs
 //! its own headers on each call: copy them from the incoming request, on which they stay unchanged.
+//!
+//! # Forks and snapshots
+//! Trace ids and span ids come from the thread's generator of the crate `rand`. A fork or a
+//! restored snapshot copies that generator, so the copies repeat each other's ids. To prevent that,
+//! call `rand::rng().reseed()` of `rand` 0.10 on each thread that was copied.
 //!
 //! # Rejections
 //! None. Responses, errors and readiness pass through unchanged. The error type does not have to
