@@ -215,6 +215,8 @@
 //! | server | `trace_id`, and `parent_id`, or `span_id` if the trace started there |
 //! | client | `trace_id`, and the call's `span_id`, or `parent_id` with [`Writer::Forward`] |
 //!
+//! The layers write these fields even with `mainstay=off` in your filter.
+//!
 //! If one span contains several calls, give each call its own span. Otherwise each call overwrites
 //! the fields of the previous one, and a subscriber that writes spans as text
 //! (`tracing_subscriber::fmt`) appends them each time. Nothing else depends on a span. Header
