@@ -59,6 +59,19 @@
 //! # }
 //! ```
 //!
+//! # Where the rules are
+//! | Subject | Item |
+//! |---|---|
+//! | what callers see in an outage, by the kind of traffic | [`BreakerLayer`](BreakerLayer#what-you-will-see) |
+//! | when the default circuit opens and closes | [`Rule`](Rule#outages) |
+//! | the textbook breaker | [`BreakerConfig::textbook`] |
+//! | the expiry of old failures | [`BreakerConfig::forget_failures`] |
+//! | services that hang, and long polls | [`BreakerConfig::overdue_factor`] |
+//! | cancelled calls and panics | [`Cancelled`] |
+//! | failures after the response headers | [`Settle`] |
+//! | a dry run | [`BreakerConfig::trial`] |
+//! | readiness, and the cost of a call | [`Breaker`] |
+//!
 //! # States
 //! ```text
 //!              a ratio at the minimum calls, or consecutive failures
@@ -93,9 +106,6 @@
 //! **Open.** Calls are rejected for the *open duration*. It starts at `open_base`, and doubles each
 //! time that the probes fail, up to `open_max`. Jitter shortens it by a random amount.
 //!
-//! - The default is 250 ms each time, because one test call costs the service little. Noticing a
-//!   recovery late affects every caller, and in a chain of services each breaker adds its own
-//!   delay.
 //! - If the failure that opens the circuit asks callers to retry later, the circuit stays open for
 //!   at least that time, within a limit. See [`OnPushback`].
 //! - With the default open duration, an [extra probe](#the-extra-probe) can end it early.
@@ -120,82 +130,12 @@
 //! **Closed again.** With a [`ramp`](BreakerConfig::ramp), the share of admitted calls grows
 //! gradually, so that the recovered service does not get the full load at once.
 //!
-//! # The textbook breaker
-//! The default breaker opens only for an [outage](#outages), and has several rules that avoid
-//! rejecting calls that would succeed. [`BreakerConfig::textbook`] has none of these rules. It
-//! opens and closes at your thresholds, [as the guide
-//! describes](crate::guide::breaker#the-textbook-breaker). In detail:
-//!
-//! - Only calls that have ended count, and only if the state has not changed since they began.
-//! - If you set both `consecutive_failures` and `failure_ratio`, either one opens the circuit.
-//! - A probe counts as failed as soon as it has run for `probe_lease`, so a hung probe cannot keep
-//!   the circuit half-open.
-//! - Timeouts are failures. A [cancelled](#cancelled-calls) call does not count, and a cancelled
-//!   probe releases its slot. So to detect a service that hangs, **set a timeout below your
-//!   callers' deadline,** or use [`Cancelled::FailureAfter`].
-//! - The rules for [old idempotency keys](#idempotency-keys) apply to this breaker too. They can
-//!   close the circuit without a successful call.
-//! - It has no [extra probe](#the-extra-probe). So a [first call that always
-//!   fails](crate::guide::breaker#a-first-call-that-always-fails) keeps its circuit open.
-//!
-//! In a settings file:
-//!
-//! ```toml
-//! breaker = { rule = "textbook", consecutive_failures = 5, open_base = "30s", probes = 3 }
-//! ```
-//!
-//! [`Rule::Textbook`] changes the following defaults. A value that you set yourself still applies.
-//!
-//! | Setting | Default with `Rule::Textbook` |
-//! |---|---|
-//! | `failure_ratio` | 50 %; off if `consecutive_failures` is set |
-//! | `min_calls` | 20, or the size of a count-based window if that is smaller |
-//! | `probe_successes` | `probes` |
-//! | `jitter`, `overdue_factor` | 0 |
-//! | `pushback` | [`Ignore`](OnPushback::Ignore) |
-//! | `forget_failures` | `false` |
-//!
-//! # Outages
-//! With [`Rule::Outage`], the default, the circuit opens only if the service is down. The window
-//! must have `min_calls` results, and reach the `failure_ratio`. In addition, the *failure streak*,
-//! which is all failures since the last success, must meet four conditions.
-//!
-//! 1. **It is too long to be chance.** The streak must be about twenty times as long as the usual
-//!    number of failures between two successes. That average covers about the last 16 successes.
-//!    It takes at most 20 failures from a streak that opened the circuit, if at least half of the
-//!    calls before that streak succeeded. Every other streak counts in full. The streak must be
-//!    longer while the breaker has seen few successes. A streak of 500 is always enough. If the
-//!    service has never failed before, any streak is enough.
-//! 2. **Few calls in flight may still succeed.** A call that has already run longer than the
-//!    failures took may be a slow success. The streak needs 50 failures for each such call. This
-//!    condition no longer applies once the streak has lasted one `probe_lease`, or if its latest
-//!    failure is a timeout.
-//! 3. **It has lasted long enough.** An open circuit notices a recovery only after a delay, and
-//!    rejects good calls meanwhile. The breaker estimates that delay as the usual duration of a
-//!    success, or as four times the duration of a failure if that is shorter. The streak must have
-//!    lasted ten times the delay.
-//! 4. **It is newer than the last success.** Its latest call must have begun after the latest
-//!    successful call. So the timeouts of old calls do not open the circuit after a recovery.
-//!
-//! A circuit that has opened in this way closes as early as possible, by the following rules. They
-//! do not apply if `probe_successes` is above 1, or if a `slow_ratio` is set.
-//!
-//! - Any successful call closes the circuit, if it began during the streak or later. It need not be
-//!   a probe.
-//! - The circuit also closes when three probes have each run for four times the duration of a
-//!   failure, because they will probably succeed. Probes that have run for four times the usual
-//!   duration of a success seem to hang, and do not close it.
-//! - During a pause in the calls, the service may have recovered, and a burst may follow. So after
-//!   a pause, the circuit admits every call as a probe. It does so until a probe fails, and for no
-//!   longer than the pause has lasted. The pause counts from the time at which a probe was due, and
-//!   must be longer than each of these times:
-//!   - the open duration, because calls in steady traffic have shorter gaps;
-//!   - a hundredth of the outage so far, so that most bursts are still rejected in a long outage;
-//!   - 10 s, if the failed calls came one at a time, because such a client rarely sends a burst.
-//! - If a failure asks callers to retry later, the circuit stays open for that time, up to a cap.
-//!   The cap is a hundredth of the outage so far, but at least 1 s and at most 10 s. If you set
-//!   `open_max`, that is the cap instead. The retry layer always waits for the whole requested
-//!   time.
+//! # Late results
+//! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was
+//! admitted. A result from an earlier epoch is ignored and counted as stale. The exceptions are the
+//! success of a probe within its time limit, a success that ends an [outage](Rule#outages), and a
+//! requested wait after an [extra probe](#the-extra-probe). So a call from before the outage can
+//! neither close the circuit nor open it again.
 //!
 //! # The extra probe
 //! If a client makes its calls in a fixed order, its first call takes every probe. That call may
@@ -222,104 +162,39 @@
 //! - if the failure that last opened the circuit has requested a wait, unless `pushback` is
 //!   [`Ignore`](OnPushback::Ignore).
 //!
-//! [The guide](crate::guide::breaker#a-first-call-that-always-fails) lists the clients that stay
-//! locked out, and the remedies.
+//! ## Clients that stay locked out
+//! Most clients whose
+//! [first call always fails](crate::guide::breaker#a-first-call-that-always-fails) recover, but
+//! they can need several pages or sweeps. In these cases, the healthy calls can stay locked out,
+//! completely or nearly:
 //!
-//! # Old failures
-//! The default breaker's failures expire after about a minute. **A customised breaker's failures do
-//! not,** unless you set [`forget_failures`](BreakerConfig::forget_failures).
+//! | Case | Reason |
+//! |---|---|
+//! | the textbook breaker | it has no extra probe |
+//! | your own `open_base`, `open_max`, `slow_ratio` or number of probes | these settings turn the extra probe off |
+//! | the failing call's response requests a wait, as with `Retry-After` | no extra probe cuts that wait short |
+//! | `not_ready_while_open` under tower's `load_shed` | the breaker never gets the rejected calls |
+//! | a sweep whose first failures reach the breaker's threshold. By default, that is 20 attempts, or 7 GETs with their retries | these failures open the circuit again in each sweep |
+//! | some overlapping pages whose first call fails slowly | extra probes can be minutes apart |
+//! | an endpoint that a [load balancer](crate::guide::balancing) has ejected | the failing call or its retry takes each of the balancer's probes |
 //!
-//! A breaker is customised if one of these settings differs from its default: `rule`, `window`,
-//! `min_calls`, `failure_ratio`, `slow_ratio`, `consecutive_failures`, `open_base`, `open_max`,
-//! `pushback`, `probes`, `probe_successes` or `ramp`. Only the values matter, so a settings file
-//! that repeats the defaults changes nothing.
-//!
-//! All failed and slow calls expire together, when both of these times have passed:
-//!
-//! - 55 s since the latest of them began,
-//! - the open duration and 25 s more since it ended. If `open_max` is set, it replaces the open
-//!   duration here.
-//!
-//! The expiry has these effects:
-//!
-//! - An open or half-open circuit closes at the next call, without a probe, whatever has opened it.
-//!   If a probe has been running for 10 s or more, the service may still hang, so the circuit waits
-//!   for the end of that probe. A ramp counts from the expiry, not from the call.
-//! - A closed circuit sets its count of consecutive failures to zero, and empties a count-based
-//!   window. A time-based window keeps its calls for its usual length.
-//!
-//! The usual number of failures between two successes does not expire. Only successes lower it, and
-//! [`reset`](BreakerHandle::reset) clears it.
-//!
-//! So if failures expire, calls that are more than 55 s apart never open the circuit, unless
-//! `open_base` or `open_max` is about as long as the gap between them. A circuit that is forced
-//! open, or whose open duration is unlimited, never closes by itself.
-//!
-//! # Late results
-//! Every transition begins a new *epoch*, and every call belongs to the epoch in which it was
-//! admitted. A result from an earlier epoch is ignored and counted as stale. The exceptions are the
-//! success of a probe within its time limit, a success that ends an [outage](#outages), and a
-//! requested wait after an [extra probe](#the-extra-probe). So a call from before the outage can
-//! neither close the circuit nor open it again.
-//!
-//! # Services that hang
-//! A hung service returns no results, and its callers often leave before a timeout ends. The
-//! breaker therefore counts a cancelled call as a failure if it is *overdue*.
-//!
-//! - A call is overdue if it took at least [`overdue_factor`](BreakerConfig::overdue_factor) times
-//!   the mean duration of recent successful calls, and at least 100 ms.
-//! - A call that its caller drops after 8 s or more is assumed to be a long poll, and does not
-//!   count. If your callers wait that long for ordinary calls, give them a deadline, or set
-//!   [`Cancelled::FailureAfter`].
-//! - An outer timeout layer of this crate, such as that of `Stack::server`, is treated as the
-//!   caller's deadline. An overdue call that it ends counts, even after 8 s. So keep that timeout
-//!   above the duration of your long polls.
-//! - Set `overdue_factor(0)` if your long polls are dropped before 8 s, or are ended by a deadline
-//!   or by such a timeout.
-//! - Overdue calls that are cancelled within 2 ms of each other count as one failure, because one
-//!   user may have left a web page that made many calls. After three consecutive failures, every
-//!   overdue call counts.
-//!
-//! With a [`slow_ratio`](BreakerConfig::slow_ratio), a call also counts as slow while it is still
-//! in flight, once it is older than [`slow_duration`](BreakerConfig::slow_duration).
-//!
-//! # Cancelled calls
-//! [`Cancelled`] determines how a dropped call is counted. By default it is not counted unless it
-//! is overdue, because a caller may be impatient with a healthy service.
-//!
-//! - The same applies if an inner layer ended the call because the caller's
-//!   [`Deadline`](crate::Deadline) passed.
-//! - A timeout *inside* the breaker is always a failure. So is an attempt that is cancelled after
-//!   it has used nine tenths of its own stack's deadline.
-//! - A response future that is dropped before its first poll also counts as cancelled, because the
-//!   inner service was called.
-//! - A panic of the inner service propagates to the caller and counts as a failure, whatever its
-//!   cause.
-//! - A call that is dropped because its caller panics counts as cancelled.
-//!
-//! # When a call is settled
-//! To *settle* a call means to record its result. By default, the breaker does so when the response
-//! arrives ([`AtResponse`]). Some failures come after the response headers, such as those in gRPC
-//! trailers. To count them, pass a strategy to [`settle`](BreakerLayer::settle) that keeps the call
-//! [`Unsettled`] until its result is known.
-//!
-//! - The result counts in the epoch in which the call was admitted.
-//! - A probe keeps its slot until it is settled or reaches its time limit. The strategies for HTTP
-//!   and gRPC settle a probe as a success with its first data.
-//! - A call that is dropped unsettled counts as cancelled, and is never overdue.
-//! - The duration of the call is the time until its response, so a long stream is not a slow call.
+//! Give the calls that can fail alone their own stack. A client that makes one call at a time can
+//! instead use a [classifier that ignores their failure](BreakerLayer::classify).
 //!
 //! # Idempotency keys
 //! A server that has seen a request's idempotency key before may return a stored failure:
 //! `outcome_unknown`, or the replay of a server error. The classifiers for HTTP and gRPC recognise
 //! these responses. The following applies to every [`Rule`], also to the textbook breaker.
 //!
-//! - If the stack has generated the key for this call, the failure always counts. The key cannot be
-//!   old, so a proxy has resent the request.
+//! - If the stack has generated the key for this call, as with `idempotency_keys()` or
+//!   `keyed_writes`, the failure always counts. The key cannot be old, so a proxy has resent the
+//!   request.
 //! - On a retry, the failure counts too, because it usually comes from an earlier attempt of the
-//!   same call.
+//!   same call. That includes the retries of a second, outer stack, if you call this client from
+//!   inside one.
 //! - Otherwise the key is *old*: an earlier call has used it, perhaps long ago. The breaker ignores
-//!   the failure.
+//!   the failure. So a queue worker that resends old requests with their original keys does not
+//!   keep the circuit open against a healthy server.
 //!
 //! Old keys could take every probe slot, so a half-open circuit has two exceptions:
 //!
@@ -327,41 +202,26 @@
 //! - A probe *blocks* a call if that call is rejected while the probe runs. A wait of 10 s begins
 //!   when the first probe that has blocked a call ends with an old key's failure. After the wait,
 //!   each such probe counts as a success, unless an older probe is still running. So the circuit
-//!   can close without a successful call.
+//!   can close without a successful call. During an outage, it then opens again as usual.
 //!
-//! [The guide](crate::guide::breaker#requests-with-an-idempotency-key) describes the effects of
-//! proxies that retry, and of handlers that hang.
+//! **Set your own key on the request, and not in the transport or in an `around_attempt` layer.**
+//! With `idempotency_keys()`, the breaker would take it for the generated key, so old keys could
+//! keep the circuit open.
 //!
-//! # Readiness
-//! An open circuit is ready, so that `call` can reject at once. It does not poll the inner service.
+//! **A proxy should not resend a request with an idempotency key after a 429 from the handler.**
+//! Its retry gets 409 `outcome_unknown`, which hides the first status. With a generated key, the
+//! breaker counts the 409, so a rate limit can open the circuit.
 //!
-//! - If a call is rejected after the inner service was polled, the breaker replaces that instance
-//!   with a clone. This releases any permit or queue position that it has reserved. The inner
-//!   service must therefore be `Clone`; otherwise wrap it in `tower::buffer`.
-//! - If the circuit closes between `poll_ready` and `call`, that one call is still rejected,
-//!   because the inner service was not polled.
-//! - If the circuit opens while a task waits for the inner service, the task is woken.
-//! - When the open duration ends, the inner service is polled again. The breaker is not ready until
-//!   the inner service is.
-//! - An instance that is ready but not used keeps the readiness of the inner service, as with any
-//!   other layer.
-//! - Errors of the inner `poll_ready` pass through and are not counted.
+//! **With your own keys, the circuit can stay closed behind a proxy that retries.** The proxy's
+//! retry gets that 409 or the replay, and the client takes it for the response to an old key. Turn
+//! off the proxy's retries for these requests. Or, unless workers resend old keys, write a
+//! [classifier](crate::Classify) that returns `failure.with_counted(true)` for these responses.
+//! They have the header `Idempotency-Status: outcome_unknown` or `Idempotency-Replayed: true`.
 //!
-//! For load balancers, [`not_ready_while_open`](BreakerLayer::not_ready_while_open) makes the
-//! services not ready instead, and wakes the waiting tasks when they can continue.
-//!
-//! # Dry run
-//! The setting [`trial`](BreakerConfig::trial) turns on a dry run, also known as shadow mode. The
-//! breaker decides as usual, but rejects no call. It counts each call that it would have rejected
-//! in `mainstay_trial_rejections_total`, and logs it at level debug.
-//! [`guide::limits`](crate::guide::limits) shows a rollout.
-//!
-//! - A call that passes only because of the dry run is not a probe, and its result is not recorded.
-//! - The handle, its watch, the metrics and the log show a closed circuit, and the service stays
-//!   ready. [`BreakerSnapshot::trial_state`] has the state that the circuit would have.
-//! - If the dry run ends while the circuit would be open, the circuit rejects calls at once.
-//! - [`force_open`](BreakerHandle::force_open) and [`open_for`](BreakerHandle::open_for) are manual
-//!   overrides, so they reject calls in a dry run too.
+//! **If requests have idempotency keys, the client's circuit can stay closed although the server's
+//! handler hangs.** The server lets that handler run on, and responds to each retry at once with
+//! 409 `in_flight`. The breaker counts those responses as successes. Give the handler's own calls a
+//! timeout, so that it fails instead of hanging.
 //!
 //! # Rejections
 //! | Kind | Executed | When | `retry_after` |
@@ -388,12 +248,12 @@
 //! | [`pushback`](BreakerConfig::pushback) | [`Extend`](OnPushback::Extend) | |
 //! | [`probes`](BreakerConfig::probes) | 1 | 1 to 64 |
 //! | [`probe_successes`](BreakerConfig::probe_successes) | 1 | 1 to `probes` |
-//! | [`probe_lease`](BreakerConfig::probe_lease) | 30 s | above zero |
+//! | [`probe_lease`](BreakerConfig::probe_lease) | 30 s; in a stack, the stack's timeout if that is longer | above zero |
 //! | [`ramp`](BreakerConfig::ramp) | off | above zero; [`Duration::MAX`](std::time::Duration::MAX) needs a `ramp_floor` above 0 |
 //! | [`ramp_floor`](BreakerConfig::ramp_floor) | 10 % | any share |
 //! | [`cancelled`](BreakerConfig::cancelled) | [`Ignore`](Cancelled::Ignore) | |
 //! | [`overdue_factor`](BreakerConfig::overdue_factor) | 5 | 0 turns it off |
-//! | [`forget_failures`](BreakerConfig::forget_failures) | `true`, unless the breaker is [customised](#old-failures) | |
+//! | [`forget_failures`](BreakerConfig::forget_failures) | `true`, unless the breaker is [customised](BreakerConfig::forget_failures) | |
 //! | [`trial`](BreakerConfig::trial) | `false` | |
 //!
 //! In every duration, [`Duration::MAX`](std::time::Duration::MAX) means no limit.
@@ -404,17 +264,6 @@
 //!
 //! `docs/measurements/figures.md` shows the traffic in which these defaults reject calls that would
 //! have succeeded.
-//!
-//! # Cost
-//! - A call through a closed circuit reads the clock when it begins and when it ends. It locks only
-//!   its thread's shard of the circuit. Threads share a lock only for a count-based window.
-//! - A call that fails, is slow or is a probe also takes the circuit's lock.
-//! - A rejection by an open circuit reads the clock once, in `poll_ready`. The first rejection, and
-//!   those of a [countdown](#the-extra-probe), read it again and take the circuit's lock.
-//! - Calls do not allocate. A rejection allocates once if the stack's error is boxed
-//!   ([`tower::BoxError`]), but not with [`mainstay::Error`](crate::Error).
-//! - The memory of the window is fixed when the layer is created or reconfigured: 24 bytes per
-//!   bucket and processor (at most 16 processors), or 2 bits per call.
 //!
 //! # Telemetry
 //! | Metric | Meaning |
@@ -440,16 +289,6 @@
 //!
 //! Layers with the same name, or in the same [family](crate::Name::in_family), add up in one gauge.
 //! Use a family if each host has its own circuit.
-//!
-//! # Anti-patterns
-//! - **Client errors as failures.** If the classifier counts every 4xx as a failure, one bad caller
-//!   can open the circuit for all.
-//! - **[`OnPushback::Trip`] in front of a service that sheds load** or has limits per tenant. A
-//!   single rejection would then block every caller.
-//! - **A `probe_lease` shorter than successful calls take.** Every probe then fails, and the
-//!   circuit may never close.
-//! - **A breaker per request or connection.** It never sees enough calls. Create the layer once,
-//!   and clone the layer or its services.
 //!
 //! # In a stack
 //! Put it inside the retry, so that each attempt is counted, and no attempt is spent on an open
