@@ -39,7 +39,7 @@ impl TokenBucket {
         self.update(|left| (left > 0).then(|| left.saturating_sub(count)));
     }
 
-    /// Returns `count` tokens, up to the capacity.
+    /// Puts `count` tokens back, up to the capacity.
     pub(super) fn put(&self, count: u64) {
         self.update(|left| {
             (left < self.capacity).then(|| left.saturating_add(count).min(self.capacity))
