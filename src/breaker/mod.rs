@@ -204,6 +204,8 @@
 //!   each such probe counts as a success, unless an older probe is still running. So the circuit
 //!   can close without a successful call. During an outage, it then opens again as usual.
 //!
+//! A breaker that needs many successful probes can close later while old keys are resent.
+//!
 //! **Set your own key on the request, and not in the transport or in an `around_attempt` layer.**
 //! With `idempotency_keys()`, the breaker would take it for the generated key, so old keys could
 //! keep the circuit open.
