@@ -21,7 +21,8 @@ pub(super) struct Pause {
     probes: &'static [u32],
     /// The number of the last call that a pause has delayed.
     last_held: u64,
-    /// The last wait that proved too long. The layer ignores waits up to its length.
+    /// The last requested wait during which the service accepted a probe. The layer ignores
+    /// requests for a wait up to this length.
     too_long: Option<Wait>,
 }
 

@@ -26,7 +26,7 @@ impl Value {
 
     /// Forwards a change to the recorder.
     // Ordering: the recorder orders the updates of one series. An increment that follows a `set`
-    // therefore sees `was_set`, and a `set` that follows an increment sees its number.
+    // therefore sees `was_set`, and a later `set` reads a `number` that includes this change.
     #[inline]
     pub(super) fn report(&self, handle: &Gauge, by: f64) {
         if !self.was_set.is_on() {
