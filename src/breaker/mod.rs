@@ -206,6 +206,10 @@
 //!
 //! A breaker that needs many successful probes can close later while old keys are resent.
 //!
+//! The breaker detects only mainstay's retries. If your own loop or tower's retry layer resends a
+//! failed key, the failure counts once. At a few requests a second or less, the circuit can then
+//! open late or stay closed, as it does without resends.
+//!
 //! **Set your own key on the request, and not in the transport or in an `around_attempt` layer.**
 //! With `idempotency_keys()`, the breaker would take it for the generated key, so old keys could
 //! keep the circuit open.

@@ -111,7 +111,8 @@
 //! | the stream of a response's body, which is polled after the handler has returned | make its calls `in_scope` |
 //! | a client layer inside a `Buffer`: the worker is a separate task | attach the context to the request; attached values pass through `Buffer` |
 //!
-//! The tasks of a [nested `block_on`](crate::context#inside-a-process) are an exception.
+//! The tasks of a [nested `block_on`](crate::context#inside-a-process) are an exception: they
+//! inherit the caller's context.
 //!
 //! # Sampling
 //! The service in which a trace starts decides whether the trace is recorded. All further services
