@@ -18,6 +18,6 @@ unsigned char SystemFunction036(void *bytes, unsigned long length);
 int ProcessPrng(void *bytes, unsigned long long length) { return SystemFunction036(bytes, length); }
 END
 
-# The skipped test starts cargo and rustc, which are not programs for Windows here.
+# The skipped tests start cargo or rustc, which are not programs for Windows here.
 cargo test --locked --no-fail-fast --target x86_64-pc-windows-gnu "$@" -- \
-    --skip incorrect_stack_has_helpful_compiler_error
+    --skip incorrect_stack_has_helpful_compiler_error --skip short_examples_print_their_documented_output

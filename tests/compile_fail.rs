@@ -13,6 +13,9 @@ use std::{env, fs};
 
 use serde_json::Value;
 
+#[path = "support/cargo.rs"]
+mod cargo;
+
 /// The crates that the programs may use.
 const CRATES: [&str; 10] = [
     "anyhow",
@@ -37,22 +40,7 @@ fn files(extension: &str) -> Vec<PathBuf> {
 
 /// Returns the library of each crate. Only cargo knows which of the files in `deps` is current.
 fn libraries() -> BTreeMap<String, PathBuf> {
-    // Cargo has set these for this test. The build script of ring would run again if it saw them.
-    let inherited = env::vars_os().filter(|(name, _)| {
-        let name = name.to_string_lossy();
-        !name.starts_with("CARGO_PKG_") && !name.starts_with("CARGO_MANIFEST_")
-    });
-    let built = Command::new(env!("CARGO"))
-        .env_clear()
-        .envs(inherited)
-        .args(["test", "--no-run", "--test=compile_fail"])
-        .arg("--message-format=json")
-        .output()
-        .unwrap();
-    let errors = String::from_utf8_lossy(&built.stderr);
-    assert!(built.status.success(), "{errors}");
-    let library = |line: &str| {
-        let message: Value = serde_json::from_str(line).unwrap();
+    let library = |message: &Value| {
         let name = message["target"]["name"].as_str()?;
         let file = message["filenames"][0].as_str()?;
         let features = message["features"].as_array()?;
@@ -61,8 +49,8 @@ fn libraries() -> BTreeMap<String, PathBuf> {
         let is_wanted = CRATES.contains(&name) && !is_of_reqwest;
         is_wanted.then(|| (name.to_owned(), file.into()))
     };
-    let messages = String::from_utf8(built.stdout).unwrap();
-    messages.lines().filter_map(library).collect()
+    let messages = cargo::messages(&["test", "--no-run", "--test=compile_fail"]);
+    messages.iter().filter_map(library).collect()
 }
 
 fn errors(program: &Path, libraries: &BTreeMap<String, PathBuf>) -> String {
