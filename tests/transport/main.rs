@@ -5,6 +5,7 @@ mod boxed;
 mod fixtures;
 mod hyper;
 mod hyper_util;
+mod pings;
 #[path = "../support/port.rs"]
 pub mod port;
 mod reqwest;
