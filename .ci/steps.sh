@@ -388,6 +388,14 @@ step_sdks() {
     CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/sdks tested cargo test --locked --quiet --manifest-path tests/sdks/Cargo.toml
 }
 
+# The programs of docs/frameworks.md, with the real frameworks. They share no build with the other steps.
+step_frameworks() {
+    local manifest=--manifest-path=tests/frameworks/Cargo.toml
+    part fmt rustfmt
+    cargo fmt "$manifest" --check
+    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/frameworks tested cargo test --locked --quiet "$manifest"
+}
+
 step_seeds() {
     local file tests=()
     export MAINSTAY_THOROUGH=1

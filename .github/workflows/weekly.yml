@@ -43,6 +43,7 @@ jobs:
           - released
           - released-tests
           - sdks
+          - frameworks
           - seeds
           - shared-dependencies
           - shared-rate

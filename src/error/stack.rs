@@ -42,6 +42,7 @@ use super::{Rejection, boxed};
     note = "with axum, write `.layer(mainstay::http::route(layers))`, for one layer or a tuple. Create each with `::http`, as in `BreakerLayer::http(..)`: with `::new`, a 500 counts as a success",
     note = "with tonic, write `mainstay::grpc::server(layers).layer(service)` or `mainstay::grpc::channel(layers).layer(channel)`; both need the feature `tonic`. Create each layer with `::grpc`: `::new` ignores gRPC statuses",
     note = "a retry for tonic must list the methods that may run twice: `RetryLayer::grpc(..)?.replay(mainstay::grpc::IdempotentMethods::new([\"/package.Service/Method\"])?)`",
+    note = "with poem, add `tower::util::MapErrLayer::new(tower::BoxError::from)` as the innermost layer: `error::layer()` would turn poem's errors, such as a 404, into a 500",
     note = "elsewhere, add `.layer(mainstay::error::layer())` as the innermost layer, directly above the service: it makes the error `mainstay::Error<{Self}>`",
     note = "`tower::BoxError` can hold rejections; for your own error type, implement `From<mainstay::Rejection>` and `mainstay::StackError`"
 )]
