@@ -8,6 +8,8 @@ label twice: at the end of the page for the repository, and in an attribute befo
 the first definition of a label wins. A link to a source file leads to its module in rustdoc, or to the item that the
 link's text names. A source view has no headings, so the anchor of such a link stays only in its label.
 
+The README's definitions go into a file that src/lib.rs includes, so that they do not fill the top of the crate.
+
 In rustdoc, a link to any other file leads to the repository, at the tag of this version. While `repository` in
 Cargo.toml is empty, it leads to a list of file names instead.
 """
@@ -23,6 +25,8 @@ from pathlib import Path
 
 PICTURE_TYPES = {".png": "image/png", ".svg": "image/svg+xml"}
 ELSEWHERE = Path("src/guide/elsewhere.md")
+README = Path("README.md")
+README_LINKS = Path("src/guide/readme-links.txt")
 ELSEWHERE_HEAD = """\
 # Other crates and files
 
@@ -243,6 +247,7 @@ class Manual:
                 for condition, url in self.definitions(place.crate, label, *resolve(page, target))
             ]
         files[ELSEWHERE], links[ELSEWHERE] = self.elsewhere_page()
+        files[README_LINKS] = definitions_file(links.pop(README))
         for source in self.sources:
             text = ATTRIBUTE.sub("", read(source))
             for include in reversed(list(INCLUDE.finditer(text))):
@@ -250,6 +255,14 @@ class Manual:
                 text = text[: include.start()] + wanted + text[include.start() :]
             files[source] = text
         return files | self.pictures
+
+
+def definitions_file(definitions: list[tuple[str, str, str]]) -> str:
+    """Returns the README's definitions as Markdown, which can hold neither a condition nor an include."""
+    for condition, label, url in definitions:
+        if condition or url.startswith("include_str!"):
+            sys.exit(f"{README} cannot link to [{label}] in rustdoc; link to a page of the guide instead")
+    return "".join(f"[{label}]: {url}\n" for _, label, url in definitions)
 
 
 def attribute(bang: str, definitions: list[tuple[str, str, str]]) -> str:

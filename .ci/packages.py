@@ -6,7 +6,8 @@
 2. All packages compile with all their features, with the lowest version of each direct dependency that resolves.
    One dependency can raise the version of another, so single features and crates are checked too.
 3. Their docs build with the flag of docs.rs, and have no dead link.
-4. The README's programs run against the unpacked packages, and against the clone's git URL and tag.
+4. The programs of the README and of docs/first-steps.md run against the unpacked packages, and against the clone's
+   git URL and tag.
 """
 
 import json
@@ -27,12 +28,14 @@ from pages import BLOCK, named_features
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 URL = "https://example.com/owner/mainstay"
-# The Rust blocks of the README, in their order.
-PROGRAMS = ["layers", "axum_route", "tonic_service", "client", "server", "keys", "leader"]
+PAGES = ["README.md", "docs/first-steps.md"]
+# The Rust blocks of these pages, in their order.
+PROGRAMS = ["layers", "axum_route", "client", "server", "tonic_service", "keys", "leader"]
 # The bodies of `main` for the blocks that have none.
 MAINS = {
     "axum_route": "let _ = app().unwrap();",
-    "tonic_service": "let _ = (server, client);",
+    "tonic_service": 'let channel = Channel::from_static("http://127.0.0.1:0").connect_lazy(); '
+    "let _ = (server().unwrap(), client(channel).unwrap());",
     "keys": "let _ = (client().unwrap(), server().unwrap());",
 }
 HEAD = '[workspace]\n\n[package]\nname = "user"\nedition = "2024"\n\n[profile.dev]\ndebug = false\n\n'
@@ -81,34 +84,36 @@ def write_package(folder: Path, dependencies: str, unpacked: dict[str, Path]) ->
     (folder / "Cargo.toml").write_text(f"{HEAD}{dependencies}\n[patch.crates-io]\n{patches}", encoding="utf-8")
 
 
-def run_readme(folder: Path, readme: str, unpacked: dict[str, Path]) -> None:
+def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> None:
     """Runs the programs that need only the README's Cargo lines, and writes the others."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    readme = readme.replace(":3000", f":{port}").replace('std::env::var("HOME")?', f'String::from("{folder}")')
-    blocks = BLOCK.findall(readme)
+    text = text.replace(":3000", f":{port}").replace('std::env::var("HOME")?', f'String::from("{folder}")')
+    blocks = BLOCK.findall(text)
     write_package(folder, next(code for language, code in blocks if language == "toml"), unpacked)
     shutil.copy(ROOT / "Cargo.lock", folder)
     programs = [code for language, code in blocks if language.startswith("rust")]
     for name, code in zip(PROGRAMS, programs, strict=True):
-        main = "" if "fn main" in code else f"fn main() {{ {MAINS[name]} }}\n"
+        main = "" if "fn main" in code else f"#[tokio::main]\nasync fn main() {{ {MAINS[name]} }}\n"
         (folder / f"src/bin/{name}.rs").write_text(code + main, encoding="utf-8")
     cargo(folder, "build", "--bin=layers", "--bin=axum_route", "--bin=client", "--bin=server")
     assert output_of("layers") == "7 is in stock\n"
+    output_of("axum_route")
     with subprocess.Popen([TARGET / "debug/server"]) as server:
         try:
             wait_for(port)
             assert output_of("client") == "no orders\n"
         finally:
             server.kill()
-    print(f"the README's first programs run in {folder.name}", flush=True)
+    print(f"the first programs run in {folder.name}", flush=True)
 
 
-def run_with_features(folder: Path, readme: str) -> None:
-    """Runs the other programs, with the features that the README names for them."""
-    features = [f"--features=mainstay/{feature}" for feature in named_features(readme)]
+def run_with_features(folder: Path, text: str) -> None:
+    """Runs the other programs, with the features that the pages name for them."""
+    features = [f"--features=mainstay/{feature}" for feature in named_features(text)]
     cargo(folder, "add", "tonic@0.14", "tonic-health@0.14")
     cargo(folder, "build", "--bin=tonic_service", "--bin=keys", "--bin=leader", *features)
+    output_of("tonic_service")
     output_of("keys")
     with subprocess.Popen([TARGET / "debug/leader"], stdout=subprocess.PIPE, text=True) as leader:
         try:
@@ -118,7 +123,7 @@ def run_with_features(folder: Path, readme: str) -> None:
             assert leader.wait(timeout=60) == 0
         finally:
             leader.kill()
-    print(f"the README's other programs run in {folder.name}", flush=True)
+    print(f"the other programs run in {folder.name}", flush=True)
 
 
 def output_of(program: str) -> str:
@@ -131,7 +136,7 @@ def wait_for(port: int) -> None:
             if probe.connect_ex(("127.0.0.1", port)) == 0:
                 return
         time.sleep(0.1)
-    sys.exit("the README's server does not listen")
+    sys.exit("the server of the first steps does not listen")
 
 
 def pin_lowest(folder: Path, features: dict[str, list[str]], unpacked: dict[str, Path]) -> set[str]:
@@ -205,11 +210,12 @@ def main() -> None:
     unpacked = unpack(clone, version, folder / "unpacked")
     check_lowest(folder / "lowest", unpacked)
     check_docs(folder / "lowest", unpacked)
-    readme = (unpacked["mainstay"] / "README.md").read_text(encoding="utf-8")
-    run_readme(folder / "from-packages", readme, {"mainstay": unpacked["mainstay"]})
-    run_with_features(folder / "from-packages", readme)
-    from_git = readme.replace("mainstay = { ", f'mainstay = {{ git = "{clone.as_uri()}", tag = "v{version}", ')
-    run_readme(folder / "from-git", from_git, {})
+    text = "\n".join((unpacked["mainstay"] / page).read_text(encoding="utf-8") for page in PAGES)
+    run_first_programs(folder / "from-packages", text, {"mainstay": unpacked["mainstay"]})
+    run_with_features(folder / "from-packages", text)
+    from_git = text.replace("mainstay = { ", f'mainstay = {{ git = "{clone.as_uri()}", tag = "v{version}", ')
+    run_first_programs(folder / "from-git", from_git, {})
+    run_with_features(folder / "from-git", from_git)
 
 
 if __name__ == "__main__":

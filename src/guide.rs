@@ -580,6 +580,13 @@ pub mod errors {}
 #[cfg_attr(doc, doc = include_str!("../docs/features.md"))]
 pub mod features {}
 
+#[cfg_attr(doc, doc = include_str!("../docs/first-steps.md"))]
+pub mod first_steps {}
+
+// The package `tests/frameworks` runs the code of this page.
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/frameworks.md"))]
+pub mod frameworks {}
+
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
@@ -876,6 +883,9 @@ pub mod retry_storm {}
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/scatter.md"))]
 pub mod scatter {}
 
+#[cfg_attr(doc, doc = include_str!("../docs/scheduled-jobs.md"))]
+pub mod scheduled_jobs {}
+
 // The package `tests/sdks` runs the code of this page.
 #[cfg_attr(
     all(doc, not(doctest)),
@@ -1043,6 +1053,9 @@ pub mod tracing {}
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/troubleshooting.md"))]
 pub mod troubleshooting {}
+
+#[cfg_attr(doc, doc = include_str!("../docs/upgrading.md"))]
+pub mod upgrading {}
 
 #[doc = "# Every setting of a stack\n```toml"]
 #[cfg_attr(doc, doc = include_str!("../docs/stacks.toml"))]

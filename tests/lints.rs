@@ -89,7 +89,8 @@ fn the_front_page_includes_the_readme_and_has_no_copy() {
     assert!(!root.contains("```"), "programs belong in README.md");
     let readme = include_str!("../README.md");
     let blocks = readme.split("```").skip(1).step_by(2);
-    assert_eq!(blocks.filter(|block| !block.starts_with("sh")).count(), 8);
+    let programs = blocks.filter(|block| block.starts_with("rust")).count();
+    assert_eq!(programs, 3, "more programs belong in docs/first-steps.md");
 }
 
 #[test]
