@@ -52,12 +52,12 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 # These come from the released commit, if it has them. Some tests read a page.
 TAKEN = re.compile(
     r"examples/(?!\w+/Cargo\.)|tests/(?!\w+/Cargo\.)|docs/(settings\.toml|stacks\.)"
-    r"|docs/(caching|coordination|recipes|tracing)\.md|stores/\w+/README\.md"
+    r"|docs/(caching|clients|coordination|recipes|scheduled-jobs|tracing)\.md|stores/\w+/README\.md"
     r"|interop/src/|(stores|crates)/[^/]+/(tests|examples)/|stores/(kit|examples)/src/"
 )
 # `lints` (`house` until 0.1.6) reads the sources, and `compile_fail` the messages of the compiler. `cost` measures one
-# of our examples.
-NOT_API = re.compile(r"tests/(lints|house|compile_fail)\b|stores/cost/")
+# of our examples. `examples` starts a build of its own.
+NOT_API = re.compile(r"tests/(lints|house|compile_fail|examples)\b|stores/cost/")
 PRIVATE_FILE = re.compile(r'(#\[path = "(?:\.\./)+)src/')
 # The samples of stored data, and the migrations. The present tests read them, so they must stay as they were released.
 SAMPLES = re.compile(

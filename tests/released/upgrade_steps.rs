@@ -1,4 +1,4 @@
-//! The lines that the changelog gives for its breaking changes.
+//! The lines that `docs/upgrading.md` gives for breaking changes.
 
 use bytes::Bytes;
 use http::{Request, Response};

@@ -1,4 +1,4 @@
-//! The remedies and limits that `docs/breaker.md`, `docs/retry.md` and `docs/idempotency.md` state.
+//! The remedies and limits in the docs of the breaker, retry and idempotency layers.
 
 use std::future::pending;
 use std::io;

@@ -1,4 +1,4 @@
-//! The scenarios of `docs/breaker.md` and `docs/bulkhead.md`, with a whole default client.
+//! The scenarios in the docs of `BreakerLayer` and `BulkheadLayer`, with a whole default client.
 
 use std::convert::Infallible;
 use std::ops::Range;

@@ -24,14 +24,6 @@ async fn start(name: &'static str, routes: Router) -> Result<String, axum::BoxEr
 
 async fn reserve() {
     tracing::info!("reserving tea");
-    // A spawned task needs the context for its calls, and the span for its log lines.
-    let new_trace = || TraceContext::root(&mainstay::Rng::thread());
-    let context = TraceContext::current().unwrap_or_else(new_trace);
-    let task = async {
-        assert!(TraceContext::current().is_some()); // its calls continue the trace
-        tracing::info!("reordering tea");
-    };
-    _ = tokio::spawn(context.in_scope(task).in_current_span()).await;
 }
 
 #[tokio::main]

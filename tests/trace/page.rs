@@ -14,12 +14,12 @@ fn page_has_the_tested_code() {
 }
 
 #[test]
-fn two_services_and_a_task_log_one_trace_id() {
+fn two_services_log_one_trace_id() {
     if env::var_os(IS_CHILD).is_some() {
         return main().unwrap();
     }
     let output = Command::new(env::current_exe().unwrap())
-        .args(["two_services_and_a_task_log_one_trace_id", "--nocapture"])
+        .args(["two_services_log_one_trace_id", "--nocapture"])
         .envs([
             (IS_CHILD, "1"),
             ("NO_COLOR", "1"),
@@ -34,5 +34,5 @@ fn two_services_and_a_task_log_one_trace_id() {
     let span = format!(" request{{trace.id=\"{}\"}}: ", &rest[..32]);
     let lines = log.lines().filter(|line| line.contains(" INFO "));
     let has_id: Vec<_> = lines.map(|line| line.contains(&span)).collect();
-    assert_eq!(has_id, [true; 3], "{log}");
+    assert_eq!(has_id, [true; 2], "{log}");
 }

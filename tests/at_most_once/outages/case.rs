@@ -182,7 +182,7 @@ impl Case {
         self.outage.end + last_calls + open
     }
 
-    /// Returns false for the cases in which `docs/breaker.md` lets the circuit stay closed.
+    /// Returns false for the cases in which the breaker's docs let the circuit stay closed.
     pub(super) fn must_open(&self) -> bool {
         // A worker and a batch wait for their calls, so they become quiet clients in an outage.
         let is_steady = matches!(self.caller, Caller::Live | Caller::Handler);

@@ -1,5 +1,5 @@
 //! Processes that exit after their job. `once_page.rs` is a copy of a program of
-//! `docs/coordination.md`.
+//! `docs/scheduled-jobs.md`.
 
 use std::future::{Ready, pending};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -96,7 +96,7 @@ fn shutdown_releases_the_lease_if_dropping_the_job_panics() {
 
 #[test]
 fn page_has_the_tested_code() {
-    let page = include_str!("../../../docs/coordination.md");
+    let page = include_str!("../../../docs/scheduled-jobs.md");
     assert!(page.contains(include_str!("once_page.rs")));
 }
 

@@ -1,15 +1,16 @@
-//! Checks the figures in `docs/coordination.md`.
+//! Checks the figures in `src/coordination/mod.rs`.
 
 use std::time::Duration;
 
 use mainstay::coordination::protocol::{Due, Grant, Tenure};
 use mainstay::coordination::{FencingToken, Moment, Timing, TimingConfig};
 
-const PAGE: &str = include_str!("../../../docs/coordination.md");
+const PAGE: &str = include_str!("../../../src/coordination/mod.rs");
 
 /// Returns the cells of the table rows that begin with a time.
 fn rows() -> Vec<Vec<&'static str>> {
     let rows = PAGE.lines().map(|line| {
+        let line = line.trim_start_matches("//! ");
         let cells = line.trim_matches('|').split('|');
         cells.map(str::trim).collect::<Vec<_>>()
     });

@@ -1,4 +1,4 @@
-//! Runs `hourly_page.rs`, a copy of the scheduled job of `docs/coordination.md`, on three nodes.
+//! Runs `hourly_page.rs`, a copy of the scheduled job of `docs/scheduled-jobs.md`, on three nodes.
 
 use std::cell::{Cell, RefCell};
 
@@ -70,7 +70,7 @@ async fn run_three_hours(nodes: &[Node], skews: [u32; 3]) {
 
 #[test]
 fn page_has_the_tested_code() {
-    let page = include_str!("../../../docs/coordination.md");
+    let page = include_str!("../../../docs/scheduled-jobs.md");
     assert!(page.contains(include_str!("hourly_page.rs")));
 }
 

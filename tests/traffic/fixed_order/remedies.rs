@@ -1,4 +1,4 @@
-//! The clients that stay locked out, and the remedies that `docs/breaker.md` gives for them.
+//! The clients that stay locked out, and the remedies in the docs of `mainstay::breaker`.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
