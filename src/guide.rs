@@ -34,11 +34,11 @@
         doc = "[etcd/settings.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/struct.SettingsWatch.html"
     ),
     doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
-    doc = "[examples]: crate::guide::elsewhere#examples",
-    doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
-    doc = "[examples/grpc/README.md]: crate::guide::elsewhere#examples-grpc-readme-md",
+    doc = "[examples/README.md]: crate::guide::elsewhere#examples-readme-md",
     doc = "[examples/orders/README.md]: crate::guide::elsewhere#examples-orders-readme-md",
     doc = "[features.md]: crate::guide::features",
+    doc = "[first-steps.md]: crate::guide::first_steps",
+    doc = "[frameworks.md]: crate::guide::frameworks",
     doc = "[grpc.md]: crate::guide::grpc",
     doc = "[idempotency.md]: crate::guide::idempotency",
     cfg_attr(
@@ -128,6 +128,7 @@
     ),
     doc = "[saga/README.md]: crate::guide::elsewhere#crates-saga-readme-md",
     doc = "[scatter.md]: crate::guide::scatter",
+    doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[servers.md]: crate::guide::servers",
     doc = "[servers.md#overload]: crate::guide::servers#overload",
@@ -140,6 +141,7 @@
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
+    doc = "[upgrading.md]: crate::guide::upgrading",
     doc = ""
 )]
 #![cfg_attr(doc, doc = include_str!("../docs/README.md"))]
@@ -153,10 +155,17 @@
     doc = "[clients.md]: crate::guide::clients",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[errors.md]: crate::guide::errors",
+    doc = "[errors.md#a-stack-inside-another-stack]: crate::guide::errors#a-stack-inside-another-stack",
     doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
     doc = "[examples/consumer/src/ledger.rs]: crate::guide::elsewhere#examples-consumer-src-ledger-rs",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#when-to-use-it]: crate::guide::idempotency#when-to-use-it",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::BreakerLayer::failure_if]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::BreakerLayer::failure_if]: crate::breaker::BreakerLayer::failure_if",
+    doc = "[mainstay::context::Carrier]: crate::context::Carrier",
     cfg_attr(
         not(feature = "idempotency"),
         doc = "[mainstay::idempotency::RecordValue]: crate::guide::features"
@@ -166,12 +175,19 @@
         doc = "[mainstay::idempotency::RecordValue]: crate::guide::features"
     ),
     doc = "[mainstay::idempotency::RecordValue]: crate::idempotency::RecordValue",
+    cfg_attr(
+        not(feature = "idempotency"),
+        doc = "[mainstay::idempotency::RunOnce]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "idempotency-serde"),
+        doc = "[mainstay::idempotency::RunOnce]: crate::guide::features"
+    ),
+    doc = "[mainstay::idempotency::RunOnce]: crate::idempotency::RunOnce",
     doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
-    doc = "[tracing.md#messages-without-http]: crate::guide::tracing#messages-without-http",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/any-service.md"))]
@@ -180,7 +196,6 @@ pub mod any_service {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[clients.md]: crate::guide::clients",
     cfg_attr(
         not(feature = "balance"),
@@ -192,6 +207,11 @@ pub mod any_service {}
         doc = "[mainstay::balance::Dns]: crate::guide::features"
     ),
     doc = "[mainstay::balance::Dns]: crate::balance::Dns",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::breaker#clients-that-stay-locked-out",
     doc = "[measurements/balancing.md]: crate::guide::elsewhere#docs-measurements-balancing-md",
     doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
     doc = "[retry.md]: crate::guide::retry",
@@ -245,16 +265,12 @@ pub mod benchmarks {}
     doc = "",
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
-    doc = "[balancing.md]: crate::guide::balancing",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#the-order]: crate::guide::clients#the-order",
-    doc = "[decisions/breaker.md#calls-in-a-fixed-order]: crate::guide::elsewhere#docs-decisions-breaker-md",
-    doc = "[decisions/breaker.md#services-that-partly-work]: crate::guide::elsewhere#docs-decisions-breaker-md",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
-    doc = "[idempotency.md#responses]: crate::guide::idempotency#responses",
     cfg_attr(
         not(feature = "breaker"),
         doc = "[mainstay::breaker]: crate::guide::features"
@@ -262,22 +278,51 @@ pub mod benchmarks {}
     doc = "[mainstay::breaker]: crate::breaker",
     cfg_attr(
         not(feature = "breaker"),
-        doc = "[mainstay::breaker#outages]: crate::guide::features"
+        doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::guide::features"
     ),
-    doc = "[mainstay::breaker#outages]: crate::breaker#outages",
+    doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::breaker#clients-that-stay-locked-out",
     cfg_attr(
         not(feature = "breaker"),
-        doc = "[mainstay::breaker#services-that-hang]: crate::guide::features"
+        doc = "[mainstay::breaker#idempotency-keys]: crate::guide::features"
     ),
-    doc = "[mainstay::breaker#services-that-hang]: crate::breaker#services-that-hang",
+    doc = "[mainstay::breaker#idempotency-keys]: crate::breaker#idempotency-keys",
     cfg_attr(
         not(feature = "breaker"),
-        doc = "[mainstay::breaker#the-extra-probe]: crate::guide::features"
+        doc = "[mainstay::breaker::BreakerConfig::forget_failures]: crate::guide::features"
     ),
-    doc = "[mainstay::breaker#the-extra-probe]: crate::breaker#the-extra-probe",
+    doc = "[mainstay::breaker::BreakerConfig::forget_failures]: crate::breaker::BreakerConfig::forget_failures",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::BreakerConfig::overdue_factor]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::BreakerConfig::overdue_factor]: crate::breaker::BreakerConfig::overdue_factor",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::BreakerConfig::textbook]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::BreakerConfig::textbook]: crate::breaker::BreakerConfig::textbook",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::BreakerLayer#what-you-will-see]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::BreakerLayer#what-you-will-see]: crate::breaker::BreakerLayer#what-you-will-see",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::Cancelled]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::Cancelled]: crate::breaker::Cancelled",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::Rule]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::Rule]: crate::breaker::Rule",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::Rule#outages]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::Rule#outages]: crate::breaker::Rule#outages",
     doc = "[migrating.md#circuit-breakers]: crate::guide::migrating#circuit-breakers",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
-    doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/breaker.md"))]
@@ -286,7 +331,6 @@ pub mod breaker {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[limits.md]: crate::guide::limits",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
@@ -300,6 +344,11 @@ pub mod breaker {}
         doc = "[mainstay::bulkhead#adaptive-limit]: crate::guide::features"
     ),
     doc = "[mainstay::bulkhead#adaptive-limit]: crate::bulkhead#adaptive-limit",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead::BulkheadLayer#what-you-will-see]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead::BulkheadLayer#what-you-will-see]: crate::bulkhead::BulkheadLayer#what-you-will-see",
     cfg_attr(
         not(feature = "bulkhead"),
         doc = "[mainstay::bulkhead::SharedPermit]: crate::guide::features"
@@ -332,52 +381,21 @@ pub mod caching {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[any-service.md]: crate::guide::any_service",
-    doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
-    doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
-    doc = "[batching.md]: crate::guide::batching",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
-    doc = "[decisions/breaker.md]: crate::guide::elsewhere#docs-decisions-breaker-md",
-    doc = "[decisions/coordination.md]: crate::guide::elsewhere#docs-decisions-coordination-md",
-    cfg_attr(
-        docsrs,
-        doc = "[etcd/settings.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/struct.SettingsWatch.html"
-    ),
-    doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
-    doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
-    doc = "[grpc.md]: crate::guide::grpc",
-    doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
-    doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
-    doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
-    cfg_attr(
-        docsrs,
-        doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
-    ),
-    doc = "[kubernetes/README.md]: crate::guide::elsewhere#stores-kubernetes-readme-md",
-    doc = "[measurements/figures.md#the-other-crates]: crate::guide::elsewhere#docs-measurements-figures-md",
-    doc = "[migrating.md]: crate::guide::migrating",
+    doc = "[examples/README.md]: crate::guide::elsewhere#examples-readme-md",
+    doc = "[frameworks.md]: crate::guide::frameworks",
+    doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
-    ),
-    doc = "[postgres/README.md#production-set-up]: crate::guide::elsewhere#stores-postgres-readme-md",
+    doc = "[operations.md#warnings-about-the-set-up]: crate::guide::operations#warnings-about-the-set-up",
     cfg_attr(
         docsrs,
         doc = "[postgres/README.md#tenants]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#tenants"
     ),
     doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/debezium.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/debezium/index.html"
-    ),
-    doc = "[postgres/debezium.md]: crate::guide::elsewhere#stores-postgres-docs-debezium-md",
-    doc = "[recipes.md]: crate::guide::recipes",
-    doc = "[replication/merging.md]: crate::guide::elsewhere#crates-replication-docs-merging-md",
-    doc = "[scatter.md]: crate::guide::scatter",
     doc = "[stability.md]: crate::guide::stability",
-    doc = "[stability.md#platforms]: crate::guide::stability#platforms",
-    doc = "[status.md]: crate::guide::status",
+    doc = "[upgrading.md]: crate::guide::upgrading",
+    doc = "[upgrading.md#defaults-before-011]: crate::guide::upgrading#defaults-before-011",
+    doc = "[upgrading.md#defaults-before-012]: crate::guide::upgrading#defaults-before-012",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
@@ -441,7 +459,6 @@ pub mod clients {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
     cfg_attr(
         docsrs,
         doc = "[etcd/README.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html"
@@ -468,6 +485,31 @@ pub mod clients {}
         doc = "[mainstay::coordination#effects-of-failures]: crate::guide::features"
     ),
     doc = "[mainstay::coordination#effects-of-failures]: crate::coordination#effects-of-failures",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination#guarantees]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination#guarantees]: crate::coordination#guarantees",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination#how-to-choose-the-times]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination#how-to-choose-the-times]: crate::coordination#how-to-choose-the-times",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination::LeaderLayer#a-route-for-the-leader]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination::LeaderLayer#a-route-for-the-leader]: crate::coordination::LeaderLayer#a-route-for-the-leader",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::coordination::QuorumLease#a-test-that-takes-the-majority-down",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination::QuorumLease#several-nodes-in-one-process]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination::QuorumLease#several-nodes-in-one-process]: crate::coordination::QuorumLease#several-nodes-in-one-process",
     doc = "[measurements/figures.md#lease-the-time-without-a-leader]: crate::guide::elsewhere#docs-measurements-figures-md",
     cfg_attr(
         docsrs,
@@ -479,6 +521,7 @@ pub mod clients {}
         doc = "[redis/README.md#leader-locks]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#leader-locks"
     ),
     doc = "[redis/README.md#leader-locks]: crate::guide::elsewhere#stores-redis-readme-md",
+    doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = ""
 )]
@@ -531,6 +574,7 @@ pub mod degradation {}
     ),
     doc = "[mainstay::retry#causes]: crate::retry#causes",
     doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
+    doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
     doc = ""
@@ -580,10 +624,41 @@ pub mod errors {}
 #[cfg_attr(doc, doc = include_str!("../docs/features.md"))]
 pub mod features {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[README.md]: crate",
+    doc = "[README.md#a-reqwest-client]: crate#a-reqwest-client",
+    doc = "[any-service.md]: crate::guide::any_service",
+    doc = "[clients.md#functions]: crate::guide::clients#functions",
+    doc = "[clients.md#hyper]: crate::guide::clients#hyper",
+    doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
+    doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
+    doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
+    doc = "[docs/README.md#companion-crates]: crate::guide#companion-crates",
+    doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
+    doc = "[limits.md]: crate::guide::limits",
+    doc = "[limits.md#a-quota]: crate::guide::limits#a-quota",
+    doc = "[operations.md]: crate::guide::operations",
+    doc = "[servers.md]: crate::guide::servers",
+    doc = "[status.md#shutdown]: crate::guide::status#shutdown",
+    doc = "[tracing.md]: crate::guide::tracing",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/first-steps.md"))]
 pub mod first_steps {}
 
 // The package `tests/frameworks` runs the code of this page.
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[clients.md]: crate::guide::clients",
+    doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
+    doc = "[idempotency.md#when-to-use-it]: crate::guide::idempotency#when-to-use-it",
+    doc = ""
+)]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/frameworks.md"))]
 pub mod frameworks {}
 
@@ -598,6 +673,11 @@ pub mod frameworks {}
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
     cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#idempotency-keys]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#idempotency-keys]: crate::breaker#idempotency-keys",
+    cfg_attr(
         not(feature = "grpc"),
         doc = "[mainstay::grpc::ByCode]: crate::guide::features"
     ),
@@ -609,13 +689,13 @@ pub mod frameworks {}
     doc = "[mainstay::grpc::RespondLayer]: crate::grpc::RespondLayer",
     cfg_attr(
         not(feature = "http"),
-        doc = "[mainstay::http::KeyHeader::fingerprint_by]: crate::guide::features"
+        doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::guide::features"
     ),
     cfg_attr(
         not(feature = "idempotency"),
-        doc = "[mainstay::http::KeyHeader::fingerprint_by]: crate::guide::features"
+        doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::guide::features"
     ),
-    doc = "[mainstay::http::KeyHeader::fingerprint_by]: crate::http::KeyHeader::fingerprint_by",
+    doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::http::KeyHeader#when-two-requests-are-the-same",
     doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
@@ -627,15 +707,52 @@ pub mod grpc {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#duplicates]: crate::guide::any_service#duplicates",
-    doc = "[breaker.md]: crate::guide::breaker",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[errors.md#was-the-service-down]: crate::guide::errors#was-the-service-down",
     doc = "[grpc.md]: crate::guide::grpc",
+    cfg_attr(
+        not(feature = "http"),
+        doc = "[mainstay::http::KeyHeader#nested-routers]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "idempotency"),
+        doc = "[mainstay::http::KeyHeader#nested-routers]: crate::guide::features"
+    ),
+    doc = "[mainstay::http::KeyHeader#nested-routers]: crate::http::KeyHeader#nested-routers",
+    cfg_attr(
+        not(feature = "http"),
+        doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "idempotency"),
+        doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::guide::features"
+    ),
+    doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::http::KeyHeader#when-two-requests-are-the-same",
     cfg_attr(
         not(feature = "idempotency"),
         doc = "[mainstay::idempotency]: crate::guide::features"
     ),
     doc = "[mainstay::idempotency]: crate::idempotency",
+    cfg_attr(
+        not(feature = "idempotency"),
+        doc = "[mainstay::idempotency#http-responses]: crate::guide::features"
+    ),
+    doc = "[mainstay::idempotency#http-responses]: crate::idempotency#http-responses",
+    cfg_attr(
+        not(feature = "idempotency"),
+        doc = "[mainstay::idempotency#rate-limits-and-bulkheads]: crate::guide::features"
+    ),
+    doc = "[mainstay::idempotency#rate-limits-and-bulkheads]: crate::idempotency#rate-limits-and-bulkheads",
+    cfg_attr(
+        not(feature = "idempotency"),
+        doc = "[mainstay::idempotency#when-the-store-is-slow-or-down]: crate::guide::features"
+    ),
+    doc = "[mainstay::idempotency#when-the-store-is-slow-or-down]: crate::idempotency#when-the-store-is-slow-or-down",
+    cfg_attr(
+        not(feature = "idempotency"),
+        doc = "[mainstay::idempotency::MemoryStore#how-large]: crate::guide::features"
+    ),
+    doc = "[mainstay::idempotency::MemoryStore#how-large]: crate::idempotency::MemoryStore#how-large",
     cfg_attr(
         docsrs,
         doc = "[postgres/README.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html"
@@ -734,7 +851,6 @@ pub mod limits {}
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
-    doc = "[breaker.md#requests-with-an-idempotency-key]: crate::guide::breaker#requests-with-an-idempotency-key",
     doc = "[breaker.md#the-textbook-breaker]: crate::guide::breaker#the-textbook-breaker",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
@@ -742,6 +858,11 @@ pub mod limits {}
     doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
     doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#idempotency-keys]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#idempotency-keys]: crate::breaker#idempotency-keys",
     cfg_attr(
         not(feature = "bulkhead"),
         doc = "[mainstay::bulkhead#calls-of-one-key]: crate::guide::features"
@@ -767,16 +888,19 @@ pub mod migrating {}
     doc = "",
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
     doc = "[balancing.md#ejections-that-end-without-a-successful-probe]: crate::guide::balancing#ejections-that-end-without-a-successful-probe",
+    doc = "[batch-mode.md#the-smallest-code]: crate::guide::batch_mode#the-smallest-code",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
+    doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
     doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
     cfg_attr(
         docsrs,
         doc = "[etcd/settings.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/struct.SettingsWatch.html"
     ),
     doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
+    doc = "[features.md#if-a-feature-is-missing]: crate::guide::features#if-a-feature-is-missing",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
     doc = "[mainstay::error::Kind]: crate::error::Kind",
     cfg_attr(
@@ -788,7 +912,17 @@ pub mod migrating {}
         doc = "[mainstay::stack::Registry::load]: crate::guide::features"
     ),
     doc = "[mainstay::stack::Registry::load]: crate::stack::Registry::load",
+    cfg_attr(
+        not(feature = "stack"),
+        doc = "[mainstay::stack::Registry::watch]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "stack-file"),
+        doc = "[mainstay::stack::Registry::watch]: crate::guide::features"
+    ),
+    doc = "[mainstay::stack::Registry::watch]: crate::stack::Registry::watch",
     doc = "[mainstay::telemetry]: crate::telemetry",
+    doc = "[mainstay::transport]: crate::transport",
     doc = "[measurements/recovery.md]: crate::guide::elsewhere#docs-measurements-recovery-md",
     doc = "[retry.md]: crate::guide::retry",
     doc = "[servers.md]: crate::guide::servers",
@@ -836,12 +970,10 @@ pub mod releasing {}
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
-    doc = "[breaker.md]: crate::guide::breaker",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
-    doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
     doc = "[idempotency.md]: crate::guide::idempotency",
     cfg_attr(
         not(feature = "http"),
@@ -853,6 +985,34 @@ pub mod releasing {}
         doc = "[mainstay::retry]: crate::guide::features"
     ),
     doc = "[mainstay::retry]: crate::retry",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[mainstay::retry#which-requests-are-sent-again]: crate::guide::features"
+    ),
+    doc = "[mainstay::retry#which-requests-are-sent-again]: crate::retry#which-requests-are-sent-again",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[mainstay::retry::Nested]: crate::guide::features"
+    ),
+    doc = "[mainstay::retry::Nested]: crate::retry::Nested",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[mainstay::retry::RetryLayer::retry_methods]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "http"),
+        doc = "[mainstay::retry::RetryLayer::retry_methods]: crate::guide::features"
+    ),
+    doc = "[mainstay::retry::RetryLayer::retry_methods]: crate::retry::RetryLayer::retry_methods",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "http"),
+        doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::guide::features"
+    ),
+    doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::retry::RetryLayer::retry_statuses",
     doc = "[measurements/figures.md#where-mainstay-loses]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
@@ -883,6 +1043,14 @@ pub mod retry_storm {}
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/scatter.md"))]
 pub mod scatter {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
+    doc = "[coordination.md]: crate::guide::coordination",
+    doc = "[coordination.md#defaults]: crate::guide::coordination#defaults",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/scheduled-jobs.md"))]
 pub mod scheduled_jobs {}
 
@@ -900,12 +1068,12 @@ pub mod sdks {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[CHANGELOG.md]: crate::guide::changelog",
     cfg_attr(
         docsrs,
         doc = "[postgres/README.md#tenants]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#tenants"
     ),
     doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
+    doc = "[upgrading.md]: crate::guide::upgrading",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../SECURITY.md"))]
@@ -918,9 +1086,9 @@ pub mod security {}
     doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
     doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
     doc = "[idempotency.md]: crate::guide::idempotency",
-    doc = "[idempotency.md#nested-routers]: crate::guide::idempotency#nested-routers",
     doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
+    doc = "[idempotency.md#what-not-to-do]: crate::guide::idempotency#what-not-to-do",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
     cfg_attr(
         not(feature = "http"),
@@ -941,6 +1109,7 @@ pub mod servers {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[CHANGELOG.md]: crate::guide::changelog",
+    doc = "[upgrading.md]: crate::guide::upgrading",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/stability.md"))]
@@ -969,14 +1138,22 @@ pub mod status {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[breaker.md#evidence-of-an-outage]: crate::guide::breaker#evidence-of-an-outage",
-    doc = "[coordination.md#a-test-that-takes-the-majority-down]: crate::guide::coordination#a-test-that-takes-the-majority-down",
     doc = "[grpc.md#a-test]: crate::guide::grpc#a-test",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::Rule#outages]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::Rule#outages]: crate::breaker::Rule#outages",
     cfg_attr(
         not(feature = "chaos"),
         doc = "[mainstay::chaos]: crate::guide::features"
     ),
     doc = "[mainstay::chaos]: crate::chaos",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::coordination::QuorumLease#a-test-that-takes-the-majority-down",
     doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
     doc = "[operations.md#wrong-names]: crate::guide::operations#wrong-names",
     doc = ""
@@ -1011,6 +1188,7 @@ pub mod timeout {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[mainstay::context::Carrier]: crate::context::Carrier",
     cfg_attr(
         not(feature = "trace"),
         doc = "[mainstay::trace]: crate::guide::features"
@@ -1031,15 +1209,21 @@ pub mod tracing {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
-    doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
     doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
+    doc = "[frameworks.md]: crate::guide::frameworks",
+    doc = "[frameworks.md#poem]: crate::guide::frameworks#poem",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[grpc.md#single-layers]: crate::guide::grpc#single-layers",
     doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
     doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::breaker#clients-that-stay-locked-out",
     doc = "[migrating.md#choose-what-happens-in-an-outage]: crate::guide::migrating#choose-what-happens-in-an-outage",
     doc = "[migrating.md#towers-layers-in-axum]: crate::guide::migrating#towers-layers-in-axum",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
@@ -1054,6 +1238,50 @@ pub mod tracing {}
 #[cfg_attr(doc, doc = include_str!("../docs/troubleshooting.md"))]
 pub mod troubleshooting {}
 
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[CHANGELOG.md]: crate::guide::changelog",
+    doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
+    doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
+    doc = "[batching.md]: crate::guide::batching",
+    doc = "[caching.md]: crate::guide::caching",
+    doc = "[coordination.md]: crate::guide::coordination",
+    doc = "[features.md#one-copy-of-metrics]: crate::guide::features#one-copy-of-metrics",
+    doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
+    doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
+    doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination::QuorumLease]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination::QuorumLease]: crate::coordination::QuorumLease",
+    doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
+    doc = "[operations.md#logs]: crate::guide::operations#logs",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
+    ),
+    doc = "[postgres/README.md#production-set-up]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#tenants]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#tenants"
+    ),
+    doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/operations.md#logical-replication]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/operations/index.html#logical-replication"
+    ),
+    doc = "[postgres/operations.md#logical-replication]: crate::guide::elsewhere#stores-postgres-docs-operations-md",
+    doc = "[recipes.md]: crate::guide::recipes",
+    cfg_attr(
+        docsrs,
+        doc = "[redis/README.md#a-cluster]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#a-cluster"
+    ),
+    doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
+    doc = "[status.md]: crate::guide::status",
+    doc = ""
+)]
 #[cfg_attr(doc, doc = include_str!("../docs/upgrading.md"))]
 pub mod upgrading {}
 
@@ -1120,6 +1348,11 @@ pub mod layer_settings {}
         doc = "[postgres/drivers.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/struct.Call.html"
     ),
     doc = "[postgres/drivers.md]: ../../../mainstay_postgres/struct.Call.html",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/operations.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/operations/index.html"
+    ),
+    doc = "[postgres/operations.md]: ../../../mainstay_postgres/operations/index.html",
     cfg_attr(
         docsrs,
         doc = "[postgres/outbox.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/index.html"
