@@ -100,7 +100,7 @@ impl<P: Driver> Database<P> {
     /// has applied [`Tables::script`]. It logs a warning if the role may not use a table.
     ///
     /// The migration for [logical replication](crate::operations#logical-replication) is optional.
-    /// If the role must not alter its table, or the table stays locked, this logs a warning instead.
+    /// If the role must not alter its table, or the table stays locked, it only logs a warning.
     ///
     /// # Errors
     /// Returns an error if the database cannot be reached, or if something is missing and the role

@@ -57,6 +57,9 @@ impl Tables {
     /// Returns the SQL that [`Database::migrate`](crate::Database::migrate) runs, for an
     /// administrator or a tool for migrations. It creates only the things that are missing, so it
     /// fits an empty database and the tables of every release. Run it in one transaction.
+    ///
+    /// If the migration for [logical replication](crate::operations#logical-replication) fails, the
+    /// script only raises a warning. Unlike `migrate`, it waits only once for that table's lock.
     pub fn script(&self) -> String {
         migrations::script(self, &migrations::BASE)
     }

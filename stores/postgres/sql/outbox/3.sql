@@ -17,6 +17,19 @@ BEGIN
         RETURN;
     END IF;
 
+    -- Keeps the primary key if the publications rely on its generated column. PostgreSQL 18 can
+    -- publish that column. The JSON form lets older servers, whose view has fewer columns, run this.
+    IF (SELECT bool_or(entry ->> 'rowfilter' LIKE '%outbox%')
+            OR bool_and(jsonb_exists(entry -> 'attnames', 'outbox'))
+                AND current_setting('server_version_num')::int >= 180000
+        FROM pg_publication_tables AS published JOIN pg_publication USING (pubname),
+            to_jsonb(published) AS entry
+        WHERE pubdelete AND ARRAY[schemaname, tablename]::text[] =
+            (pg_identify_object_as_address('pg_class'::regclass, arrivals, 0)).object_names)
+    THEN
+        RETURN;
+    END IF;
+
     -- Transactions that stage a message queue behind the wait for the lock.
     PERFORM set_config('lock_timeout', coalesce(nullif(callers_timeout, '0'), '5s'), true);
     -- Takes the strongest lock first, because a later upgrade could deadlock. Unlike LOCK TABLE,

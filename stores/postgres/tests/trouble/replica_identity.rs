@@ -82,6 +82,52 @@ async fn table_that_stays_locked_is_left_for_the_next_start() {
 }
 
 #[tokio::test]
+async fn script_beside_a_long_reader_gives_up_the_lock_soon() {
+    let (postgres, admin) = old_server().await;
+    let dump = format!("BEGIN; LOCK {ARRIVALS} IN ACCESS SHARE MODE");
+    admin.batch_execute(&dump).await.unwrap();
+    let tool = postgres.patient_pool().get().await.unwrap();
+    let limits = "BEGIN; SET lock_timeout = '1h'; SET statement_timeout = '30s'";
+    tool.batch_execute(limits).await.unwrap();
+    let script = Tables::default().script();
+    tool.batch_execute(&script).await.unwrap();
+    assert!(postgres.log().contains("WARNING:  named outboxes"));
+
+    admin.batch_execute("END").await.unwrap();
+    tool.batch_execute(&script).await.unwrap();
+    assert_eq!(count(&tool, IDENTITIES).await, 1);
+    let restored = tool.query_one("SHOW lock_timeout", &[]).await.unwrap();
+    assert_eq!(restored.get::<_, &str>(0), "1h");
+}
+
+#[tokio::test]
+async fn publication_that_needs_the_primary_key_keeps_it() {
+    let (postgres, admin) = old_server().await;
+    let database = Database::new(postgres.patient_pool());
+    let filtered = format!("TABLE {ARRIVALS} WHERE (outbox = 'a')");
+    for (since_version, content, identities) in [
+        (
+            18,
+            "ALL TABLES WITH (publish_generated_columns = stored)",
+            0,
+        ),
+        (15, &filtered, 0),
+        (13, "ALL TABLES", 1),
+    ] {
+        let supported = format!(
+            "pg_settings WHERE name = 'server_version_num' AND setting >= '{since_version}'"
+        );
+        if count(&admin, &supported).await == 1 {
+            let publish =
+                format!("DROP PUBLICATION IF EXISTS p; CREATE PUBLICATION p FOR {content}");
+            admin.batch_execute(&publish).await.unwrap();
+            database.migrate().await.unwrap();
+            assert_eq!(count(&admin, IDENTITIES).await, identities, "{content}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn database_that_rejects_the_index_causes_a_warning() {
     let (postgres, admin) = old_server().await;
     let database = Database::new(postgres.patient_pool());
@@ -89,7 +135,7 @@ async fn database_that_rejects_the_index_causes_a_warning() {
         format!("INSERT INTO {ARRIVALS} OVERRIDING SYSTEM VALUE VALUES (1, 'a/k'), (1, 'b/k')");
     let frozen_schema = "
         CREATE FUNCTION forbid() RETURNS event_trigger LANGUAGE plpgsql
-        AS $$ BEGIN RAISE 'frozen'; END $$;
+        AS $$ BEGIN RAISE 'frozen' USING ERRCODE = 'feature_not_supported'; END $$;
         CREATE EVENT TRIGGER forbid ON ddl_command_start EXECUTE FUNCTION forbid()";
     let events = Events::capture();
     for (obstacle, error) in [(&*equal_numbers, "unique index"), (frozen_schema, "frozen")] {
