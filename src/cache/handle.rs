@@ -139,7 +139,8 @@ impl Shared {
                 format_args!(
                     "if the client follows a redirect, its target is stored under the requested \
                      URL; enable mainstay's feature `reqwest`, and use `send_with` or \
-                     `ReqwestService`, or attach the URL with reqwest's `ResponseBuilderExt::url`"
+                     `ReqwestService`, or attach the URL with reqwest's `ResponseBuilderExt::url`; \
+                     a client that follows no redirects needs no change"
                 ),
             );
         });
