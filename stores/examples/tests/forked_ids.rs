@@ -62,7 +62,7 @@ async fn idempotency_key() -> String {
 
 async fn page_nonce() -> String {
     let router = Health::new(&Registry::new()).router::<()>();
-    let request = Request::get("/status").body(String::new()).unwrap();
+    let request = Request::get("/").body(String::new()).unwrap();
     let page = router.oneshot(request).await.unwrap();
     format!("{:?}", page.headers()["content-security-policy"])
 }
