@@ -174,8 +174,8 @@ def check_lowest(folder: Path, unpacked: dict[str, Path]) -> None:
     checked = pin_lowest(folder, features, unpacked)
     print(f"all features: {', '.join(sorted(checked))}", flush=True)
     cargo(folder, "check")
-    # Each version is compiled once, so the first selection has all code that can meet the lowest serde.
-    selections = [{"mainstay": ["status", "cache", "chaos", "coordination", "grpc", "idempotency"]}]
+    # Each version is compiled once, so the first selection has most code that uses serde. `cache` would raise it.
+    selections = [{"mainstay": ["status", "chaos", "coordination", "grpc", "idempotency"]}]
     selections += [{"mainstay": [feature]} for feature in features["mainstay"] if feature != "full"]
     selections += [{name: []} for name in unpacked]
     alone = folder.with_name("lowest-alone")
