@@ -52,23 +52,39 @@ impl Client {
         CLIENTS.iter().find(|client| client.error_type == inner)
     }
 
-    /// Returns the client of a boxed error. A wrapper that prints no name of its own, such as an
-    /// `Arc`, also matches.
-    pub(crate) fn of_value(error: &dyn Debug) -> Option<&'static Self> {
-        let mut reader = NameReader(None);
-        // The reader always ends the formatting with an error.
-        _ = write!(reader, "{error:?}");
-        reader.0
+    /// Returns the client of a boxed error, if it is wanted. A wrapper that prints no name of its
+    /// own, such as an `Arc`, also matches.
+    pub(crate) fn of_value(
+        error: &dyn Debug,
+        is_wanted: impl Fn(&Self) -> bool,
+    ) -> Option<&'static Self> {
+        // The alternate form comes first, because anyhow resolves no backtrace for it. That form
+        // also hides anyhow's wrapper, so the plain form decides.
+        Self::named_in(format_args!("{error:#?}")).filter(|client| is_wanted(client))?;
+        Self::named_in(format_args!("{error:?}"))
+    }
+
+    fn named_in(text: fmt::Arguments<'_>) -> Option<&'static Self> {
+        let mut reader = NameReader::default();
+        reader.write_fmt(text).ok()?;
+        reader.client
     }
 }
 
-/// Reads only the first piece of a `Debug` text. The rest can be costly, as a backtrace is.
-struct NameReader(Option<&'static Client>);
+/// Reads the first piece of a `Debug` text. It never fails, because a user's code may unwrap that.
+#[derive(Default)]
+struct NameReader {
+    has_read: bool,
+    client: Option<&'static Client>,
+}
 
 impl Write for NameReader {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.0 = CLIENTS.iter().find(|client| client.debug_name == text);
-        Err(fmt::Error)
+        if !self.has_read {
+            self.has_read = true;
+            self.client = CLIENTS.iter().find(|client| client.debug_name == text);
+        }
+        Ok(())
     }
 }
 
@@ -79,13 +95,15 @@ mod tests {
 
     use super::*;
 
-    fn assert_recognised<E: Debug>(error: E, name: &str) {
-        let client = Client::of_value(&error).unwrap();
+    fn assert_recognised<E: std::error::Error + Send + Sync + 'static>(error: E, name: &str) {
+        let of_value = |error: &dyn Debug| Client::of_value(error, |_| true);
+        let client = of_value(&error).unwrap();
         assert_eq!(client.name, name);
         assert_eq!(Client::of_type::<Error<E>>(), Some(client));
 
-        assert_eq!(Client::of_value(&format!("{error:?}")), None);
-        assert_eq!(Client::of_value(&Some(error)), None);
+        assert_eq!(of_value(&format!("{error:?}")), None);
+        assert_eq!(of_value(&Some(&error)), None);
+        assert_eq!(of_value(&anyhow::Error::new(error)), None);
         assert_eq!(Client::of_type::<Error<Option<E>>>(), None);
     }
 

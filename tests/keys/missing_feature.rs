@@ -5,14 +5,17 @@
 #[expect(clippy::missing_panics_doc, reason = "only tests call these functions")]
 pub mod events;
 
-use http::Request;
+use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use http::{Request, Response};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::retry::RetryLayer;
 use mainstay::stack::Stack;
 use mainstay::{Failure, Outcome, transport};
-use tower::{BoxError, Layer as _, Service, ServiceExt as _};
+use tower::{BoxError, Layer as _, Service, ServiceExt as _, service_fn};
 
 use events::Events;
 
@@ -44,8 +47,46 @@ async fn client_error_warns_once_if_it_cannot_be_classified() {
     );
 
     let classify = |_: Result<&_, &BoxError>| Outcome::Failure(Failure::transient());
-    let own_classifier = retry("classifier").classify(classify).layer(boxed);
+    let own_classifier = retry("classifier").classify(classify).layer(boxed.clone());
     assert_eq!(warnings(own_classifier).await, 0);
     let wrapped = client.map_err(|error| BoxError::from(std::io::Error::other(error)));
     assert_eq!(warnings(retry("wrapped").layer(wrapped)).await, 0);
+
+    // Only 32 names get a warning, and three have had theirs.
+    let mut later = 0;
+    for number in 0..40 {
+        let retry = RetryLayer::http(format!("host {number}"), 2).unwrap();
+        later += warnings(retry.layer(boxed.clone())).await;
+    }
+    assert_eq!(later, 29 * expected);
+}
+
+/// An error whose `Debug` text is costly, and panics if its writer fails.
+struct CarelessError;
+
+static DEBUG_CALLS: AtomicUsize = AtomicUsize::new(0);
+
+impl fmt::Debug for CarelessError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        DEBUG_CALLS.fetch_add(1, Ordering::Relaxed);
+        f.write_str("CarelessError").unwrap();
+        assert!(f.alternate(), "anyhow would print a backtrace");
+        Ok(())
+    }
+}
+
+impl fmt::Display for CarelessError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the bank is closed")
+    }
+}
+
+impl std::error::Error for CarelessError {}
+
+#[tokio::test(start_paused = true)]
+async fn other_error_is_formatted_once_and_without_a_panic() {
+    let client = service_fn(async |_| Err::<Response<String>, BoxError>(CarelessError.into()));
+    let stack = Stack::client("careless").build().unwrap();
+    assert_eq!(warnings(stack.service(client)).await, 0);
+    assert_eq!(DEBUG_CALLS.load(Ordering::Relaxed), 1);
 }
