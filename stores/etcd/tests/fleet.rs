@@ -13,7 +13,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use etcd_client::{Client, ConnectOptions, Permission};
-use mainstay::stack::{Registry, Stack, StackHandle};
+use mainstay::stack::{FunctionStack, Registry, Stack, StackHandle};
 use mainstay::switch::Switch;
 use mainstay_etcd::SettingsWatch;
 use mainstay_store_tests::{
@@ -23,6 +23,7 @@ use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::TcpListener;
 use tokio::process::{Child, ChildStdout};
+use tokio::runtime::Builder;
 use tokio::time::{Instant, sleep, timeout};
 
 use events::Events;
@@ -462,4 +463,25 @@ async fn invalid_key_or_endpoint_is_an_error() {
         let error = SettingsWatch::start(&registry, key, endpoints, None).await;
         assert_eq!(error.unwrap_err().field(), field);
     }
+}
+
+#[test]
+fn watch_that_ended_with_its_runtime_warns_at_the_next_call() {
+    let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
+    let events = Events::capture();
+    let warnings = || events.warnings_with("no longer reloaded");
+    let main = runtime();
+    let etcd = main.block_on(start());
+    let registry = Registry::new();
+    let stack = Stack::plain_client("stock").registry(&registry);
+    let stack = FunctionStack::from(stack.build().unwrap());
+
+    let _watch = runtime().block_on(watch(&registry, &[etcd.address()], None));
+    assert_eq!(warnings(), [""; 0], "so far, this is a clean shutdown");
+    for _ in 0..2 {
+        let call = async { stack.run(async || std::io::Result::Ok(())).await };
+        main.block_on(call).unwrap();
+        assert_eq!(warnings().len(), 1);
+    }
+    assert!(warnings()[0].contains(KEY));
 }
