@@ -161,9 +161,10 @@
 //! | `mainstay_cache_results_total` | calls by their [`CacheStatus`]; `result` is `hit`, `stale`, `shared`, `miss` or `bypass` |
 //! | `mainstay_cache_fetches_total` | fetches that have ended, including refreshes; `outcome` is `ok` or `error` |
 //!
-//! A layer logs two warnings, each once. The first is for a request that bypasses the cache because
-//! it may identify a user. The second comes after 1,000 fetches without a hit, or after 100 with a
-//! known reason.
+//! A layer logs two warnings about misses, each once. The first is for a request that bypasses the
+//! cache because it may identify a user. The second comes after 1,000 fetches without a hit, or
+//! after 100 with a known reason. It also warns if it cannot see redirects, and if you raise
+//! `body_max` above `capacity`.
 //!
 //! # In a stack
 //! Place it outside of retry, bulkhead, breaker and timeout. A hit then needs no permit, the
