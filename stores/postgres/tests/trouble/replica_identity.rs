@@ -75,8 +75,11 @@ async fn table_that_stays_locked_is_left_for_the_next_start() {
     database.migrate().await.unwrap();
     assert_eq!(count(&admin, IDENTITIES).await, 1);
 
-    // Later starts need no lock.
+    // Later starts need no lock, not even on another published table.
+    let publish = "CREATE TABLE orders (); CREATE PUBLICATION p FOR ALL TABLES";
+    admin.batch_execute(publish).await.unwrap();
     admin.batch_execute(&dump).await.unwrap();
+    admin.batch_execute("LOCK orders").await.unwrap();
     database.migrate().await.unwrap();
     assert_eq!(events.warnings(WARNING), 1);
 }
@@ -90,14 +93,35 @@ async fn script_beside_a_long_reader_gives_up_the_lock_soon() {
     let limits = "BEGIN; SET lock_timeout = '1h'; SET statement_timeout = '30s'";
     tool.batch_execute(limits).await.unwrap();
     let script = Tables::default().script();
-    tool.batch_execute(&script).await.unwrap();
-    assert!(postgres.log().contains("WARNING:  named outboxes"));
+    for without_its_deletes in [
+        "",
+        "CREATE TABLE orders (); CREATE PUBLICATION orders FOR TABLE orders",
+        "CREATE PUBLICATION inserts FOR ALL TABLES WITH (publish = 'insert')",
+    ] {
+        tool.batch_execute(without_its_deletes).await.unwrap();
+        tool.batch_execute(&script).await.unwrap();
+    }
+    assert_eq!(postgres.log().matches("WARNING:  named outbox").count(), 3);
 
     admin.batch_execute("END").await.unwrap();
     tool.batch_execute(&script).await.unwrap();
     assert_eq!(count(&tool, IDENTITIES).await, 1);
     let restored = tool.query_one("SHOW lock_timeout", &[]).await.unwrap();
     assert_eq!(restored.get::<_, &str>(0), "1h");
+}
+
+#[tokio::test]
+async fn script_waits_for_a_reader_if_deletes_are_published() {
+    let (postgres, admin) = old_server().await;
+    let tool = postgres.patient_pool().get().await.unwrap();
+    let publish = "CREATE PUBLICATION p FOR ALL TABLES; SET lock_timeout = '1h'";
+    tool.batch_execute(publish).await.unwrap();
+    let read = format!("BEGIN; LOCK {ARRIVALS} IN ACCESS SHARE MODE");
+    admin.batch_execute(&read).await.unwrap();
+    let script = Tables::default().script();
+    let end_of_read = admin.batch_execute("SELECT pg_sleep(1); END");
+    tokio::try_join!(tool.batch_execute(&script), end_of_read).unwrap();
+    assert_eq!(count(&admin, IDENTITIES).await, 1);
 }
 
 #[tokio::test]
