@@ -1,7 +1,6 @@
 //! Recognises the errors of HTTP clients without depending on these clients.
 
 use std::any::type_name;
-use std::fmt::{self, Debug, Write};
 
 use crate::error::Error;
 
@@ -13,8 +12,6 @@ pub(crate) struct Client {
     /// The version that the feature supports.
     pub(crate) version: &'static str,
     error_type: &'static str,
-    /// The name with which the `Debug` text of its error begins.
-    debug_name: &'static str,
 }
 
 static CLIENTS: [Client; 4] = [
@@ -22,25 +19,21 @@ static CLIENTS: [Client; 4] = [
         name: "hyper",
         version: "1",
         error_type: "hyper::error::Error",
-        debug_name: "hyper::Error",
     },
     Client {
         name: "hyper-util",
         version: "0.1",
         error_type: "hyper_util::client::legacy::client::Error",
-        debug_name: "hyper_util::client::legacy::Error",
     },
     Client {
         name: "reqwest",
         version: "0.13",
         error_type: "reqwest::error::Error",
-        debug_name: "reqwest::Error",
     },
     Client {
         name: "tonic",
         version: "0.14",
         error_type: "tonic::transport::error::Error",
-        debug_name: "tonic::transport::Error",
     },
 ];
 
@@ -51,41 +44,6 @@ impl Client {
         let inner = type_name::<E>().strip_prefix(wrapper)?.strip_suffix('>')?;
         CLIENTS.iter().find(|client| client.error_type == inner)
     }
-
-    /// Returns the client of a boxed error, if it is wanted. A wrapper that prints no name of its
-    /// own, such as an `Arc`, also matches.
-    pub(crate) fn of_value(
-        error: &dyn Debug,
-        is_wanted: impl Fn(&Self) -> bool,
-    ) -> Option<&'static Self> {
-        // The alternate form comes first, because anyhow resolves no backtrace for it. That form
-        // also hides anyhow's wrapper, so the plain form decides.
-        Self::named_in(format_args!("{error:#?}")).filter(|client| is_wanted(client))?;
-        Self::named_in(format_args!("{error:?}"))
-    }
-
-    fn named_in(text: fmt::Arguments<'_>) -> Option<&'static Self> {
-        let mut reader = NameReader::default();
-        reader.write_fmt(text).ok()?;
-        reader.client
-    }
-}
-
-/// Reads the first piece of a `Debug` text. It never fails, because a user's code may unwrap that.
-#[derive(Default)]
-struct NameReader {
-    has_read: bool,
-    client: Option<&'static Client>,
-}
-
-impl Write for NameReader {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        if !self.has_read {
-            self.has_read = true;
-            self.client = CLIENTS.iter().find(|client| client.debug_name == text);
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]
@@ -95,15 +53,8 @@ mod tests {
 
     use super::*;
 
-    fn assert_recognised<E: std::error::Error + Send + Sync + 'static>(error: E, name: &str) {
-        let of_value = |error: &dyn Debug| Client::of_value(error, |_| true);
-        let client = of_value(&error).unwrap();
-        assert_eq!(client.name, name);
-        assert_eq!(Client::of_type::<Error<E>>(), Some(client));
-
-        assert_eq!(of_value(&format!("{error:?}")), None);
-        assert_eq!(of_value(&Some(&error)), None);
-        assert_eq!(of_value(&anyhow::Error::new(error)), None);
+    fn assert_recognised<E>(_error: E, name: &str) {
+        assert_eq!(Client::of_type::<Error<E>>().unwrap().name, name);
         assert_eq!(Client::of_type::<Error<Option<E>>>(), None);
     }
 

@@ -31,17 +31,6 @@ pub(super) fn inner(error: &dyn Any) -> Option<&(dyn StdError + 'static)> {
         .or_else(|| tonic::inner(error))
 }
 
-/// Returns true if the feature of a client is on.
-pub(super) fn is_enabled(feature: &str) -> bool {
-    let enabled = [
-        hyper::FEATURE,
-        hyper_util::FEATURE,
-        reqwest::FEATURE,
-        tonic::FEATURE,
-    ];
-    enabled.contains(&Some(feature))
-}
-
 /// Returns true for every error of reqwest. Its client follows redirects by default, and the error
 /// does not state which request failed.
 #[cfg(feature = "reqwest")]
@@ -66,8 +55,6 @@ mod hyper {
     use crate::classify::{Failure, Outcome};
     use crate::guess::error_texts::has_lost_its_connection;
     use crate::transport::{NOT_SENT, stack};
-
-    pub(super) const FEATURE: Option<&str> = Some("hyper");
 
     pub(super) fn classify_error(error: &(dyn StdError + 'static)) -> Option<Outcome> {
         let of_hyper = error.downcast_ref().map(of_hyper);
@@ -134,8 +121,6 @@ mod hyper_util {
 
     use super::hyper;
 
-    pub(super) const FEATURE: Option<&str> = Some("hyper-util");
-
     pub(super) fn classify_error(error: &(dyn StdError + 'static)) -> Option<Outcome> {
         error.downcast_ref().map(of_client)
     }
@@ -181,8 +166,6 @@ mod reqwest {
 
     use super::hyper_util;
 
-    pub(super) const FEATURE: Option<&str> = Some("reqwest");
-
     pub(super) fn classify_error(error: &(dyn StdError + 'static)) -> Option<Outcome> {
         let unsent = error.downcast_ref().map(|Unsent(error)| error);
         unsent.or_else(|| error.downcast_ref()).map(of_client)
@@ -215,8 +198,6 @@ mod tonic {
 
     use super::hyper;
 
-    pub(super) const FEATURE: Option<&str> = Some("tonic");
-
     pub(super) fn classify_error(error: &(dyn StdError + 'static)) -> Option<Outcome> {
         error.downcast_ref().map(of_channel)
     }
@@ -245,8 +226,6 @@ mod absent {
     use std::error::Error as StdError;
 
     use crate::classify::Outcome;
-
-    pub(super) const FEATURE: Option<&str> = None;
 
     pub(super) fn classify_error(_: &(dyn StdError + 'static)) -> Option<Outcome> {
         None

@@ -6,7 +6,6 @@
 pub mod events;
 
 use std::fmt;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http::{Request, Response};
 use hyper_util::client::legacy::Client;
@@ -37,17 +36,17 @@ async fn client_error_warns_once_if_it_cannot_be_classified() {
     let stack = Stack::client("stack").build().unwrap();
     assert_eq!(warnings(stack.service(client.clone())).await, expected);
 
-    let boxed = client.clone().map_err(BoxError::from);
+    let typed = mainstay::error::layer().layer(client.clone());
     let breaker = BreakerLayer::http("breaker", BreakerConfig::default()).unwrap();
-    assert_eq!(warnings(breaker.layer(boxed.clone())).await, expected);
+    assert_eq!(warnings(breaker.layer(typed.clone())).await, expected);
     let retry = |name| RetryLayer::http(name, 2).unwrap();
     assert_eq!(
-        warnings(retry("retry").layer(boxed.clone())).await,
+        warnings(retry("retry").layer(typed.clone())).await,
         expected
     );
 
-    let classify = |_: Result<&_, &BoxError>| Outcome::Failure(Failure::transient());
-    let own_classifier = retry("classifier").classify(classify).layer(boxed.clone());
+    let classify = |_: Result<&_, &mainstay::Error<_>>| Outcome::Failure(Failure::transient());
+    let own_classifier = retry("classifier").classify(classify).layer(typed.clone());
     assert_eq!(warnings(own_classifier).await, 0);
     let wrapped = client.map_err(|error| BoxError::from(std::io::Error::other(error)));
     assert_eq!(warnings(retry("wrapped").layer(wrapped)).await, 0);
@@ -56,37 +55,30 @@ async fn client_error_warns_once_if_it_cannot_be_classified() {
     let mut later = 0;
     for number in 0..40 {
         let retry = RetryLayer::http(format!("host {number}"), 2).unwrap();
-        later += warnings(retry.layer(boxed.clone())).await;
+        later += warnings(retry.layer(typed.clone())).await;
     }
     assert_eq!(later, 29 * expected);
 }
 
-/// An error whose `Debug` text is costly, and panics if its writer fails.
-struct CarelessError;
+struct UnprintableError;
 
-static DEBUG_CALLS: AtomicUsize = AtomicUsize::new(0);
-
-impl fmt::Debug for CarelessError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        DEBUG_CALLS.fetch_add(1, Ordering::Relaxed);
-        f.write_str("CarelessError").unwrap();
-        assert!(f.alternate(), "anyhow would print a backtrace");
-        Ok(())
+impl fmt::Debug for UnprintableError {
+    fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
+        panic!("a layer formatted the error")
     }
 }
 
-impl fmt::Display for CarelessError {
+impl fmt::Display for UnprintableError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the bank is closed")
     }
 }
 
-impl std::error::Error for CarelessError {}
+impl std::error::Error for UnprintableError {}
 
 #[tokio::test(start_paused = true)]
-async fn other_error_is_formatted_once_and_without_a_panic() {
-    let client = service_fn(async |_| Err::<Response<String>, BoxError>(CarelessError.into()));
-    let stack = Stack::client("careless").build().unwrap();
+async fn debug_text_of_a_boxed_error_is_not_read() {
+    let client = service_fn(async |_| Err::<Response<String>, BoxError>(UnprintableError.into()));
+    let stack = Stack::client("unprintable").build().unwrap();
     assert_eq!(warnings(stack.service(client)).await, 0);
-    assert_eq!(DEBUG_CALLS.load(Ordering::Relaxed), 1);
 }
