@@ -41,6 +41,7 @@ COMMITS = [
     "a33ed12d",
     "402ba40a",
     "5a24e727",
+    "a881d4d5",
 ]
 # Only these commits' tests run. They extend the tests of earlier releases, and each set takes a quarter of an hour.
 WITH_TESTS = COMMITS[-2:]
