@@ -13,8 +13,8 @@ use std::time::Duration;
 pub(super) const OVERLOAD_TTL_FROM_CALL_START: Duration = Duration::from_secs(55);
 const OVERLOAD_TTL_FROM_CALL_END: Duration = Duration::from_secs(25);
 
-/// Calls count as delayed above this multiple of the baseline latency. It is below 2.5, which is
-/// about their multiple while the limit holds back an overload.
+/// Calls count as delayed above this multiple of the baseline latency. While the limit holds back
+/// an overload, calls take about 2.5 times the baseline, so this ratio must be lower.
 const DELAY_RATIO: f64 = 2.0;
 /// If the load is 10 % above capacity, a limit that has just grown is reached again within this
 /// multiple of a call's latency.

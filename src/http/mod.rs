@@ -185,6 +185,14 @@
 //! # Statuses
 //! [`ByStatus`] has the table for clients, and [`RespondLayer`] the table for servers.
 //!
+//! # A rejected request with a body
+//! If a request is rejected before its body is read, hyper can close the HTTP/1 connection without
+//! announcing it. The client's next request on that connection then fails. To prevent that, add
+//! `Connection: close` to rejections in [axum's `map_response`][own]. Each rejection then costs a
+//! new connection.
+//!
+//! [own]: crate::guide::servers#your-own-error-responses
+//!
 //! # Time limits of bodies
 //! A timeout ends when the response headers arrive. [`BodyTimeoutLayer`] limits the rest:
 //!

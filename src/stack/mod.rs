@@ -140,6 +140,12 @@
 //! as an attempt that may outlast the whole call. The handle of an individual layer changes only
 //! that layer.
 //!
+//! # A server with several routers
+//! - If one stack wraps both a nested router and the outer router, each request to the nested
+//!   router takes two permits of the bulkhead.
+//! - [`Stack::server`] around tonic's routes sends HTTP errors to gRPC clients. Give those routes
+//!   a `Stack::grpc_server` instead.
+//!
 //! # One stack for each host
 //! A client that calls many hosts needs one circuit for each, or one failing host would cut off
 //! all. [`PerKeyLayer`] makes a stack for each host, tenant or route, up to a maximum number.

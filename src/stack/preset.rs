@@ -43,6 +43,9 @@ pub enum Preset {
     ///
     /// Only a [deadline](super::ClientBuilder::deadline) limits the whole wait of a call. Up to
     /// 100,000 calls wait.
+    ///
+    /// A loop over a stream of calls does not poll them while its body runs. So a slow body can
+    /// cause the warning about calls that are not polled, even if it never calls the stack.
     Batch,
     /// Calls to a language model, which can take minutes. The response headers, the first token and
     /// each pause in a stream may take 10 min.
