@@ -55,14 +55,14 @@ static NUMBERED: AtomicU64 = AtomicU64::new(0);
 
 /// Runs each call to its end on its own runtime, because the calls need tasks. It numbers the calls
 /// itself, so that no two clones send the same number.
-struct Driven<S> {
+pub(super) struct Driven<S> {
     inner: S,
     next: u64,
     runtime: Arc<Runtime>,
 }
 
 impl<S> Driven<S> {
-    fn new(inner: S) -> Self {
+    pub(super) fn new(inner: S) -> Self {
         Self {
             inner,
             next: NUMBERED.fetch_add(1, Ordering::Relaxed) << 40,
@@ -96,7 +96,7 @@ impl<S: Service<u64>> Service<u64> for Driven<S> {
 }
 
 #[pin_project::pin_project]
-struct Drive<F> {
+pub(super) struct Drive<F> {
     #[pin]
     inner: F,
     runtime: Arc<Runtime>,

@@ -1,7 +1,7 @@
 //! The layers for HTTP over a service of numbers, and the cost of HTTP itself.
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Request, Response};
+use http::{HeaderName, HeaderValue, Method, Request, Response};
 use http_body_util::Full;
 use tower::util::{MapRequest, MapResponse};
 use tower::{Layer as _, Service};
@@ -12,10 +12,13 @@ use ::mainstay::deadline::{
 };
 use ::mainstay::grpc;
 use ::mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer, ReplayBodyLayer, RespondLayer};
-use ::mainstay::idempotency::IdempotencyKeyLayer;
+use ::mainstay::idempotency::{
+    IdempotencyConfig, IdempotencyKeyLayer, IdempotencyLayer, MemoryStore, MemoryStoreConfig,
+};
 use ::mainstay::stack::Stack;
 use ::mainstay::trace::{NormalizeTraceLayer, TraceClientLayer, TraceContext, TraceServerLayer};
 
+use super::idempotency::Driven;
 use super::{Case, Inner};
 
 type Body = Full<Bytes>;
@@ -108,6 +111,43 @@ pub(crate) fn mainstay_stack_client(inner: impl Inner) -> impl Case {
 pub(crate) fn mainstay_stack_server(inner: impl Inner) -> impl Case {
     let stack = Stack::server("bench").build();
     over(super::layer(stack, under(inner)), timed)
+}
+
+/// A server with an idempotency layer forwards a POST without a key.
+pub(crate) fn mainstay_stack_without_key(inner: impl Inner) -> impl Case {
+    server_with_idempotency(inner, post)
+}
+
+/// The same server runs a POST with a key, and stores its response.
+pub(crate) fn mainstay_stack_new_key(inner: impl Inner) -> impl Case {
+    Driven::new(server_with_idempotency(inner, keyed))
+}
+
+/// The same server replays a response.
+pub(crate) fn mainstay_stack_known_key(inner: impl Inner) -> impl Case {
+    Driven::new(server_with_idempotency(inner, |_| keyed(7)))
+}
+
+fn server_with_idempotency(inner: impl Inner, request: fn(u64) -> Request<Body>) -> impl Case {
+    let store = MemoryStoreConfig::default().records(1024);
+    let store = MemoryStore::new(store.evict_oldest(true)).expect("settings in range");
+    let once = IdempotencyLayer::http("bench", IdempotencyConfig::at_most_once(), store);
+    let once = once.expect("settings in range").single_tenant();
+    let stack = Stack::server("bench").idempotency(once).build();
+    over(super::layer(stack, under(inner)), request)
+}
+
+fn post(number: u64) -> Request<Body> {
+    let mut request = timed(number);
+    *request.method_mut() = Method::POST;
+    request
+}
+
+fn keyed(number: u64) -> Request<Body> {
+    let mut request = post(number);
+    let name = HeaderName::from_static("idempotency-key");
+    request.headers_mut().insert(name, number.into());
+    request
 }
 
 /// A request with a trace context from a peer.
