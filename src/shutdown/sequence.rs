@@ -150,6 +150,10 @@ impl Shutdown {
     ///
     /// **A job that returns gives up the lease,** and the next node then runs its own. So let the
     /// job loop.
+    ///
+    /// **A second job on the same election does not run while the first one loops.** A warning is
+    /// logged after a minute, or at an earlier stop. Run both in one job with `tokio::join!`, or
+    /// give each its own election.
     #[cfg(feature = "coordination")]
     pub fn leader<F>(
         self,
@@ -159,11 +163,18 @@ impl Shutdown {
     where
         F: Future<Output: TaskOutput + Send> + Send + 'static,
     {
+        use super::tasks::sealed::Sealed as _;
         use crate::coordination::Panic;
 
         let election = election.clone();
         self.worker(election.name().clone(), |stop| async move {
-            let led = Panic::catch(std::pin::pin!(stop.clone().cancels(election.lead(job)))).await;
+            let stopped = async {
+                stop.clone().await;
+                election.report_stop();
+                Ok(())
+            };
+            let leading = async { election.lead_as_worker(job).await.into_result() };
+            let led = Panic::catch(std::pin::pin!(race(stopped, leading))).await;
             // Other handles may still use the election after the job has ended.
             if matches!(led, Ok(Ok(()))) {
                 stop.await;

@@ -256,3 +256,20 @@ async fn term_is_lost_at_end_of_lease_despite_hanging_release() {
     assert_eq!(word, "lost");
     assert!((2000..=2003).contains(&at), "{seen:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn is_leader_is_true_only_during_a_valid_term() {
+    let (election, server) = election();
+    assert!(!election.is_leader());
+    let guard = election.campaign().await.unwrap();
+    assert!(election.clone().is_leader());
+    drop(guard);
+    assert!(!election.is_leader(), "before the driver has run");
+
+    let guard = election.campaign().await.unwrap();
+    server.state().renewals.otherwise(Behavior::Hang);
+    sleep(1500 * MS).await;
+    assert!(election.is_leader(), "a term at risk is still valid");
+    guard.lost().await;
+    assert!(!election.is_leader());
+}

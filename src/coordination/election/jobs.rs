@@ -1,0 +1,178 @@
+//! Warns of a job that cannot run, because another job of this process holds its election.
+
+use std::future::pending;
+use std::sync::Once;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::coordination::FencingToken;
+use crate::telemetry::{Labels, warning};
+use crate::time::{self, Instant};
+
+use super::wait::{Either, pause, race};
+
+/// Jobs that return within this time take turns. A longer job probably loops.
+const LONGEST_TURN: Duration = Duration::from_secs(60);
+
+/// The origin of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum JobKind {
+    /// A job of `lead`, which may loop or return.
+    Lead,
+    /// A job of `Shutdown::leader`, which is expected to loop.
+    Worker,
+}
+
+/// The jobs of one election.
+#[derive(Debug)]
+pub(super) struct Jobs {
+    /// Notifies only if [`Queue::is_blocked`] changes.
+    queue: watch::Sender<Queue>,
+    labels: Labels,
+    warning: Once,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Queue {
+    /// The number of jobs, including the leading one.
+    jobs: usize,
+    /// The number of those jobs that are a [`JobKind::Worker`].
+    workers: usize,
+    leading: Option<LeadingJob>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct LeadingJob {
+    kind: JobKind,
+    token: FencingToken,
+    since: Instant,
+}
+
+impl Queue {
+    const fn is_blocked(&self) -> bool {
+        self.leading.is_some() && self.jobs > 1
+    }
+
+    fn end_term(&mut self, token: FencingToken) {
+        self.leading.take_if(|job| job.token == token);
+    }
+}
+
+impl Jobs {
+    pub(super) fn new(labels: Labels) -> Self {
+        Self {
+            queue: watch::Sender::new(Queue::default()),
+            labels,
+            warning: Once::new(),
+        }
+    }
+
+    /// Counts a job until the result is dropped.
+    pub(super) fn add(&self, kind: JobKind) -> QueuedJob<'_> {
+        self.change(|queue| {
+            let is_worker = kind == JobKind::Worker;
+            queue.jobs = queue.jobs.saturating_add(1);
+            queue.workers = queue.workers.saturating_add(is_worker.into());
+        });
+        QueuedJob {
+            jobs: self,
+            kind,
+            token: None,
+        }
+    }
+
+    /// Records the end of a term. Its job may not be polled for a long time.
+    pub(super) fn end_term(&self, token: FencingToken) {
+        self.change(|queue| queue.end_term(token));
+    }
+
+    /// Warns if jobs wait too long behind the job of the current term. Never returns.
+    ///
+    /// The driver polls this future, so all waiting jobs share one timer.
+    pub(super) async fn watch_term<T>(&self) -> T {
+        let mut queue = self.queue.subscribe();
+        while !self.warning.is_completed() {
+            // The channel stays open, because `self` has the sender.
+            drop(queue.wait_for(Queue::is_blocked).await);
+            if let Either::Right(()) = race(queue.changed(), pause(LONGEST_TURN)).await {
+                self.warn("a job has waited a minute behind the leading job");
+            }
+        }
+        pending().await
+    }
+
+    /// Warns if a looping job is the reason why `try_campaign` returns `None`.
+    pub(super) fn report_skipped_campaign(&self) {
+        let Some(job) = self.queue.borrow().leading else {
+            return;
+        };
+        let has_led = time::now().saturating_duration_since(job.since);
+        if job.kind == JobKind::Worker || has_led >= LONGEST_TURN {
+            self.warn("`try_campaign` and `lead_once` return `None` while the leading job runs");
+        }
+    }
+
+    /// Warns if a shutdown stops a worker that still waits behind another worker.
+    pub(super) fn report_stop(&self) {
+        let queue = *self.queue.borrow();
+        if queue.workers > 1 && queue.leading.is_some_and(|job| job.kind == JobKind::Worker) {
+            self.warn("a second job of `Shutdown::leader` was still waiting at the shutdown");
+        }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Queue)) {
+        self.queue.send_if_modified(|queue| {
+            let was_blocked = queue.is_blocked();
+            change(queue);
+            queue.is_blocked() != was_blocked
+        });
+    }
+
+    fn warn(&self, cause: &str) {
+        self.warning.call_once(|| {
+            warning(
+                &self.labels,
+                "a job cannot run, because another job in this process holds its election",
+                format_args!(
+                    "{cause}; an election and its clones are one lock, so run both in one job \
+                     with `tokio::join!`, or give each job an election with its own name"
+                ),
+            );
+        });
+    }
+}
+
+/// A job that waits for its election, or leads.
+#[derive(Debug)]
+pub(super) struct QueuedJob<'a> {
+    jobs: &'a Jobs,
+    kind: JobKind,
+    /// The token of the job's term, once it leads.
+    token: Option<FencingToken>,
+}
+
+impl QueuedJob<'_> {
+    pub(super) fn begin_term(&mut self, token: FencingToken) {
+        self.token = Some(token);
+        let job = LeadingJob {
+            kind: self.kind,
+            token,
+            since: time::now(),
+        };
+        self.jobs.change(|queue| queue.leading = Some(job));
+    }
+}
+
+impl Drop for QueuedJob<'_> {
+    fn drop(&mut self) {
+        self.jobs.change(|queue| {
+            let is_worker = self.kind == JobKind::Worker;
+            queue.jobs = queue.jobs.saturating_sub(1);
+            queue.workers = queue.workers.saturating_sub(is_worker.into());
+            if let Some(token) = self.token {
+                queue.end_term(token);
+            }
+        });
+    }
+}
