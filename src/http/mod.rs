@@ -301,6 +301,7 @@ mod hold;
 #[cfg(feature = "idempotency")]
 mod idempotency;
 pub(crate) mod key_status;
+mod keyed_request;
 #[cfg(feature = "quota")]
 mod quota;
 #[cfg(feature = "rate")]
@@ -359,11 +360,11 @@ pub use request_context::{AttemptHeader, RequestContext};
 pub(crate) use reqwest::{CacheFetch, UnconditionalCopy, at_url, with_url};
 #[cfg(feature = "reqwest")]
 pub use reqwest::{ReqwestFuture, ReqwestService};
-#[cfg(feature = "stack")]
-pub(crate) use respond::Registries;
 #[cfg(feature = "shutdown")]
 pub(crate) use respond::ShutdownNotice;
 pub(crate) use respond::{ErrorCode, RespondSettings, coordination_header};
+#[cfg(feature = "stack")]
+pub(crate) use respond::{IdempotencyLink, Registries, UnreadKeys};
 pub use respond::{Respond, RespondLayer, ResponseFuture, route};
 pub use retry_after::retry_after;
 pub use timed::{

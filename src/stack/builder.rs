@@ -7,10 +7,11 @@ use tower::Layer;
 use tower::util::BoxCloneSyncService;
 
 use crate::error::ConfigError;
-use crate::http::Registries;
+use crate::http::{IdempotencyLink, Registries, UnreadKeys};
 use crate::layer::{Phase, StackDeadline};
 use crate::value::Name;
 
+use super::clones::BuilderClones;
 use super::deadline::ClientDeadline;
 use super::handle::{Sources, missing_layer_error, warn_of_replaced};
 use super::{Part, PartConfig, Registry, StackHandle, defaults};
@@ -78,6 +79,15 @@ use super::{Part, PartConfig, Registry, StackHandle, defaults};
 /// | remove a layer | [`without_retry`](Self::without_retry) and other `without_*` | [`without_trace`](Self::without_trace) and other `without_*` |
 /// | change settings at run time | [`registry`](Self::registry), [`part`](Self::part) | the same |
 ///
+/// # Second calls and clones
+/// A second call of a setter replaces the first. That also holds for a whole config, for
+/// [`registry`](Self::registry), and for a layer's setters, such as `prepare`. So put all settings
+/// of one layer into one config.
+///
+/// **Clones of a builder share their layers,** with their settings, circuit and permits. A setter
+/// such as `retry` then changes the stacks of all clones, and logs a warning. For separate stacks
+/// with common settings, write a closure that returns a new builder.
+///
 /// # Type parameters
 /// The compiler infers them all. `Layers` is [`Client`](super::Client) or
 /// [`Server`](super::Server), which have one parameter for each position in the stack. A position
@@ -117,6 +127,9 @@ pub struct StackBuilder<Layers> {
     /// The registries of an HTTP server. A shutdown uses them to select the servers whose responses
     /// get `Connection: close`.
     pub(super) listed_in: Option<Registries>,
+    /// The check of an HTTP server for routes without an idempotency layer.
+    pub(super) unread_keys: Option<Arc<UnreadKeys>>,
+    clones: BuilderClones,
 }
 
 /// Clients and servers.
@@ -129,6 +142,7 @@ impl<Layers> StackBuilder<Layers> {
         Self {
             deadline: sources.is_client.then(|| ClientDeadline::new(name.clone())),
             sources,
+            clones: BuilderClones::new(name.clone()),
             name,
             layers,
             parts,
@@ -140,6 +154,7 @@ impl<Layers> StackBuilder<Layers> {
             first_error: Ok(()),
             registry: None,
             listed_in: None,
+            unread_keys: None,
         }
     }
 
@@ -177,7 +192,10 @@ impl<Layers> StackBuilder<Layers> {
         let config = defaults::derive_for_layer(config.into());
         let kind = config.kind();
         let set = match self.parts.iter().find(|part| part.kind() == kind) {
-            Some(part) => part.set(config, Phase::Building),
+            Some(part) => {
+                let setter = || part.set(config, Phase::Building);
+                self.clones.watch(kind, &self.parts, &self.sources, setter)
+            }
             None => Err(missing_layer_error(kind)),
         };
         self.first_error = self.first_error.and(set);
@@ -210,6 +228,8 @@ impl<Layers> StackBuilder<Layers> {
             first_error: self.first_error,
             registry: self.registry,
             listed_in: self.listed_in,
+            unread_keys: self.unread_keys,
+            clones: self.clones,
         }
     }
 
@@ -288,6 +308,10 @@ impl<Layers> StackBuilder<Layers> {
         *handle.sources.lock() = self.sources;
         handle.apply_defaults()?;
         handle.sample_durations();
+        self.clones.record_build();
+        if let Some(unread_keys) = self.unread_keys {
+            unread_keys.link(handle.parts().iter().find_map(idempotency_link));
+        }
         if let Some(registry) = self.registry {
             registry.register(&handle);
             if let Some(listed_in) = self.listed_in {
@@ -299,6 +323,27 @@ impl<Layers> StackBuilder<Layers> {
             handle,
         })
     }
+}
+
+/// Returns a link to `part`, if it is an idempotency layer.
+#[cfg(feature = "idempotency")]
+fn idempotency_link(part: &Part) -> Option<IdempotencyLink> {
+    let Part::Idempotency(handle) = part else {
+        return None;
+    };
+    let upgrade = handle.downgrade();
+    // The layer is dropped if no route uses it.
+    let first_config = handle.config();
+    let config = move || upgrade().map_or(first_config, |handle| handle.config());
+    Some(IdempotencyLink {
+        id: handle.id(),
+        is_enabled: Box::new(move || config().enabled),
+    })
+}
+
+#[cfg(not(feature = "idempotency"))]
+const fn idempotency_link(_part: &Part) -> Option<IdempotencyLink> {
+    None
 }
 
 /// Unwraps a layer that was created with its default settings, which are always valid.

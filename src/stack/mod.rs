@@ -192,6 +192,7 @@ mod absent;
 mod builder;
 mod call_error;
 mod changes;
+mod clones;
 mod copy_body;
 mod counters;
 mod custom_layers;

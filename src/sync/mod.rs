@@ -13,11 +13,13 @@ mod primitives {
     pub(crate) use loom::sync::{Mutex, MutexGuard};
 }
 
+mod epoch;
 mod keyed;
 mod packed_settings;
 mod service;
 mod sharded;
 
+pub(crate) use epoch::Epoch;
 pub(crate) use keyed::{Evictable, Keyed, short_key};
 pub(crate) use packed_settings::PackedSettings;
 pub(crate) use primitives::{MutexGuard, atomic};

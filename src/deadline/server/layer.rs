@@ -1,6 +1,6 @@
 //! The server layer and its handle.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use tower::Layer;
 
@@ -10,7 +10,7 @@ use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
 use crate::layer::{SettingsOnly, Validate, handle};
 use crate::sync::Settings;
-use crate::telemetry::{Calls, Counter, Labels, Metered};
+use crate::telemetry::{Calls, Counter, Labels, Metered, warning};
 use crate::value::Name;
 
 use super::{DeadlineServer, DeadlineServerConfig, Nobody};
@@ -37,6 +37,24 @@ pub(super) struct Shared {
     pub(super) admitted: Counter,
     pub(super) settings: Settings<DeadlineServerConfig>,
     pub(super) rejections: SharedRejections,
+    keyed_handler_warning: Once,
+}
+
+impl Shared {
+    #[cold]
+    pub(super) fn warn_of_keyed_handler(&self) {
+        self.keyed_handler_warning.call_once(|| {
+            warning(
+                self.counters.calls().labels(),
+                "the caller's deadline can cancel a handler with an idempotency key",
+                format_args!(
+                    "this stack or deadline layer is inside an idempotency layer, so the handler \
+                     can stop between two effects; move it outside of that layer, or build the \
+                     inner stack with `without_deadline().without_timeout()`"
+                ),
+            );
+        });
+    }
 }
 
 impl DeadlineServerLayer {
@@ -66,6 +84,7 @@ impl DeadlineServerLayer {
             counters: Counters::new(labels, &[Kind::DeadlineExceeded]),
             settings: Settings::new(config),
             rejections: SharedRejections::default(),
+            keyed_handler_warning: Once::new(),
         };
         Ok(Self {
             shared: Arc::new(shared),

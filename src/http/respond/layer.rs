@@ -9,7 +9,7 @@ use tower::Layer;
 use crate::error::{ConfigError, ErrorLayer, Kind, Rejection};
 
 use super::problem::Problem;
-use super::{ErrorCode, Registries, Respond, RespondSettings};
+use super::{ErrorCode, Registries, Respond, RespondSettings, UnreadKeys};
 
 /// Converts the errors of a stack to `application/problem+json` responses (RFC 9457). The error
 /// type becomes [`Infallible`](std::convert::Infallible), which axum requires.
@@ -176,6 +176,12 @@ impl RespondLayer {
     /// layer.
     pub(crate) fn listed_in(mut self, registries: Registries) -> Self {
         Arc::make_mut(&mut self.settings).set_registries(registries);
+        self
+    }
+
+    /// Sets the stack's check for routes without an idempotency layer.
+    pub(crate) fn warns_of(mut self, unread_keys: Arc<UnreadKeys>) -> Self {
+        Arc::make_mut(&mut self.settings).unread_keys = Some(unread_keys);
         self
     }
 }

@@ -7,6 +7,7 @@ mod layer;
 mod notice;
 mod problem;
 mod service;
+mod unread_keys;
 
 #[cfg(feature = "idempotency")]
 pub(crate) use error_response::NotRun;
@@ -17,3 +18,4 @@ pub(crate) use notice::Registries;
 #[cfg(feature = "shutdown")]
 pub(crate) use notice::ShutdownNotice;
 pub use service::{Respond, ResponseFuture};
+pub(crate) use unread_keys::{IdempotencyLink, UnreadKeys};

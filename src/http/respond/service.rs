@@ -10,6 +10,7 @@ use http::{Response, StatusCode};
 use pin_project::pin_project;
 use tower::Service;
 
+use crate::context::KeyWatch;
 use crate::error::{Rejection, StackError};
 
 use super::{ContentRule, ErrorCode, RequestView, RespondSettings};
@@ -78,14 +79,20 @@ where
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: Req) -> Self::Future {
+    fn call(&mut self, mut request: Req) -> Self::Future {
         let view = C::Reads::view(&request);
         let is_closable = view.as_ref().is_some_and(RequestView::is_closable);
         let settings = self.settings.for_request(view.as_ref());
         let rejection = match &self.failed {
             None => {
+                let mut key = match &settings.unread_keys {
+                    Some(unread_keys) => C::Reads::watch_key(&mut request, unread_keys),
+                    None => KeyWatch::OFF,
+                };
+                let entered = key.enter();
                 let inner = self.inner.call(request);
-                return ResponseFuture::called(inner, settings, is_closable);
+                drop(entered);
+                return ResponseFuture::called(inner, settings, is_closable, key);
             }
             Some(Failed::Rejected(rejection)) => Some(rejection),
             Some(Failed::Unexpected) => None,
@@ -115,17 +122,24 @@ enum State<F, B, C> {
         inner: F,
         settings: Arc<RespondSettings<C>>,
         is_closable: bool,
+        key: KeyWatch,
     },
     Completed(Option<Response<B>>),
 }
 
 impl<F, B, C> ResponseFuture<F, B, C> {
-    const fn called(inner: F, settings: Arc<RespondSettings<C>>, is_closable: bool) -> Self {
+    const fn called(
+        inner: F,
+        settings: Arc<RespondSettings<C>>,
+        is_closable: bool,
+        key: KeyWatch,
+    ) -> Self {
         Self {
             state: State::Called {
                 inner,
                 settings,
                 is_closable,
+                key,
             },
         }
     }
@@ -151,18 +165,27 @@ where
     )]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         const POLLED_AFTER_COMPLETION: &str = "`ResponseFuture` polled after completion";
-        let (inner, settings, is_closable) = match self.project().state.project() {
+        let (inner, settings, is_closable, key) = match self.project().state.project() {
             StateProjection::Called {
                 inner,
                 settings,
                 is_closable,
-            } => (inner, settings, *is_closable),
+                key,
+            } => (inner, settings, *is_closable, key),
             StateProjection::Completed(response) => {
                 return Poll::Ready(Ok(response.take().expect(POLLED_AFTER_COMPLETION)));
             }
         };
-        let error = match ready!(inner.poll(cx)) {
+        let entered = key.enter();
+        let polled = inner.poll(cx);
+        drop(entered);
+        let error = match ready!(polled) {
             Ok(mut response) => {
+                if key.is_unread() {
+                    if let Some(unread_keys) = &settings.unread_keys {
+                        unread_keys.report(response.status(), response.headers());
+                    }
+                }
                 settings.finish_response(&mut response, None, is_closable);
                 return Poll::Ready(Ok(response));
             }

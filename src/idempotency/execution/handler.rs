@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-use crate::context::{CurrentValue, Entered};
+use crate::context::{CurrentValue, Entered, KeyUse};
 use crate::idempotency::{Claim, StoreKey};
 use crate::sync::{self, Lock, Toggle};
 use crate::telemetry::CallSpan;
@@ -21,6 +21,8 @@ pub struct Execution {
     claim: Claim,
     attempt: u64,
     inner: Arc<SharedExecution>,
+    /// The hash of the caller's deadline headers. Set only in the extensions of an HTTP request.
+    pub(crate) deadline_headers: Option<u32>,
 }
 
 /// Declares that the running handler has done nothing, so that the next request with its key runs.
@@ -138,6 +140,7 @@ impl Execution {
             claim: inner.claim,
             attempt: inner.attempt,
             inner,
+            deadline_headers: None,
         }
     }
 
@@ -333,6 +336,7 @@ pub(super) fn run_within<W: Future>(
 ) -> impl Future<Output = W::Output> {
     poll_fn(move |cx| {
         let _entered = execution.cloned().map(Entered::new);
+        let _key = Entered::new(KeyUse::Read);
         work.as_mut().poll(cx)
     })
 }

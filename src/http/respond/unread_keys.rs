@@ -1,0 +1,107 @@
+//! Warns of a route that gets idempotency keys, but has no idempotency layer.
+
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Once, OnceLock};
+
+use http::{HeaderMap, Method, Request, StatusCode};
+
+use crate::context::KeyWatch;
+use crate::http::keyed_request::has_execution;
+use crate::sync::Toggle;
+use crate::telemetry::{Labels, warning};
+use crate::value::Name;
+
+/// The check of one server's stack. Its builder and its `RespondLayer` share it.
+#[derive(Debug)]
+pub(crate) struct UnreadKeys {
+    name: Name,
+    /// The idempotency layer of the first stack that was built. The check only reads its settings.
+    layer: AssertUnwindSafe<OnceLock<Option<IdempotencyLink>>>,
+    is_off: Toggle,
+    warning: Once,
+}
+
+/// Refers to the idempotency layer of a stack, and does not keep it alive.
+pub(crate) struct IdempotencyLink {
+    pub(crate) id: usize,
+    pub(crate) is_enabled: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+/// Marks a request that a stack watches. If an inner stack in another task also watched it, the
+/// outer stack would miss the read.
+#[derive(Clone, Copy)]
+struct Watched;
+
+impl UnreadKeys {
+    pub(crate) const fn new(name: Name) -> Self {
+        Self {
+            name,
+            layer: AssertUnwindSafe(OnceLock::new()),
+            is_off: Toggle::new(false),
+            warning: Once::new(),
+        }
+    }
+
+    /// Records the idempotency layer of a stack that was built.
+    ///
+    /// The stacks from clones of one builder share this check. So it stays on only while all of
+    /// them have the same layer.
+    pub(crate) fn link(&self, layer: Option<IdempotencyLink>) {
+        let id = layer.as_ref().map(|layer| layer.id);
+        let first = self.layer.get_or_init(|| layer).as_ref();
+        if first.is_none_or(|first| Some(first.id) != id) {
+            self.is_off.turn(true);
+        }
+    }
+
+    /// Watches `request`, if it has a key that an inner layer should read.
+    #[inline]
+    pub(super) fn watch<B>(&self, request: &mut Request<B>) -> KeyWatch {
+        let needs_watch = !self.is_off.is_on()
+            && matches!(*request.method(), Method::POST | Method::PATCH)
+            && has_key(request.headers())
+            && !has_execution(request.extensions());
+        if needs_watch && request.extensions_mut().insert(Watched).is_none() {
+            KeyWatch::start()
+        } else {
+            KeyWatch::OFF
+        }
+    }
+
+    /// Reports the response to a request whose key no layer has read.
+    #[cold]
+    pub(super) fn report(&self, status: StatusCode, headers: &HeaderMap) {
+        let Some(Some(layer)) = self.layer.get() else {
+            return;
+        };
+        // A gRPC call fails with the status 200.
+        let has_failed = headers.get("grpc-status").is_some_and(|code| code != "0");
+        if !status.is_success() || has_failed || !(layer.is_enabled)() {
+            return;
+        }
+        self.warning.call_once(|| {
+            warning(
+                &Labels::new("stack", self.name.clone()),
+                "a request with an idempotency key ran without an idempotency layer",
+                format_args!(
+                    "no layer read the key of a successful POST or PATCH, so a retry runs it \
+                     again; add the layer to each route that gets keys, or to the whole stack \
+                     with `idempotency`, and check the header and methods of its `KeyHeader`"
+                ),
+            );
+        });
+    }
+}
+
+fn has_key(headers: &HeaderMap) -> bool {
+    headers
+        .keys()
+        .any(|name| name.as_str() == "idempotency-key")
+}
+
+impl fmt::Debug for IdempotencyLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("IdempotencyLink").finish_non_exhaustive()
+    }
+}

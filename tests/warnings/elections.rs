@@ -1,0 +1,210 @@
+//! Several jobs on one election, and several elections of one name.
+
+use std::future::pending;
+use std::thread;
+use std::time::Duration;
+
+use mainstay::coordination::{
+    AcceptorId, AcceptorService, ElectionConfig, EphemeralTokenStore, LeaderElection, NodeId,
+    QuorumConfig, QuorumLease, Term, Timing, TimingConfig, TokioClock,
+};
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
+use tokio::runtime::Builder;
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use crate::fixtures::{assert_silent, assert_warned};
+use crate::support::{Events, SECOND, passes_in_own_process};
+
+const BLOCKED: &[&str] = &["a job cannot run", "name=billing", "tokio::join!"];
+
+/// Returns the elections of two nodes for one lock.
+fn nodes() -> [LeaderElection; 2] {
+    let timing = Timing::new(TimingConfig::default()).unwrap();
+    let (id, clock) = (AcceptorId(1), TokioClock::new());
+    let tokens = EphemeralTokenStore::new("billing");
+    let acceptor = AcceptorService::embedded("billing", id, timing, tokens, clock);
+    [1, 2].map(|node| {
+        let config = QuorumConfig::new(timing).clock(clock);
+        let lease = QuorumLease::new("billing", NodeId(node), [(id, acceptor.clone())], config);
+        LeaderElection::new("billing", lease.unwrap(), ElectionConfig::default()).unwrap()
+    })
+}
+
+fn in_process() -> LeaderElection {
+    LeaderElection::in_process("billing").unwrap()
+}
+
+async fn endless(_: Term) {
+    pending::<()>().await;
+}
+
+fn shutdown_after(time: Duration) -> Shutdown {
+    Shutdown::on(sleep(time), ShutdownConfig::default()).unwrap()
+}
+
+fn lead_for(election: &LeaderElection, time: Duration) -> JoinHandle<()> {
+    let election = election.clone();
+    tokio::spawn(async move { election.lead(|_| sleep(time)).await.unwrap() })
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_worker_warns_once_after_a_minute() {
+    let events = Events::capture();
+    let election = in_process();
+    let shutdown = shutdown_after(600 * SECOND).leader(&election, endless);
+    let shutdown = shutdown.leader(&election, endless);
+    sleep(59 * SECOND).await;
+    assert_silent(&events);
+    sleep(2 * SECOND).await;
+    assert_warned(&events, BLOCKED);
+    drop(shutdown.run().await);
+    assert_eq!(events.warnings_with(BLOCKED[0]).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn second_worker_warns_at_an_earlier_stop() {
+    let events = Events::capture();
+    let election = in_process();
+    let shutdown = shutdown_after(SECOND).leader(&election, endless);
+    drop(shutdown.leader(&election, endless).run().await);
+    assert_eq!(events.warnings_with(BLOCKED[0]).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn scheduled_job_beside_a_worker_warns_once() {
+    let events = Events::capture();
+    let election = in_process();
+    let _shutdown = shutdown_after(600 * SECOND).leader(&election, endless);
+    sleep(SECOND).await;
+    for _ in 0..2 {
+        assert!(election.lead_once(SECOND, endless).await.unwrap().is_none());
+        assert_warned(&events, BLOCKED);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_that_has_returned_is_silent() {
+    let events = Events::capture();
+    let election = in_process();
+    let shutdown = shutdown_after(600 * SECOND)
+        .leader(&election, |_| sleep(50 * SECOND))
+        .leader(&election, |_| sleep(50 * SECOND));
+    sleep(200 * SECOND).await;
+    let guard = election.try_campaign().await.unwrap().unwrap();
+    assert!(election.try_campaign().await.unwrap().is_none());
+    drop(guard);
+    drop(shutdown.leader(&election, endless).run().await);
+    assert_eq!(events.warnings_with(BLOCKED[0]), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lead_warns_only_after_its_own_minute_of_waiting() {
+    let events = Events::capture();
+    let [election, _] = nodes();
+    lead_for(&election, Duration::MAX);
+    let cancelled = lead_for(&election, SECOND);
+    sleep(50 * SECOND).await;
+    cancelled.abort();
+    sleep(100 * SECOND).await;
+    lead_for(&election, SECOND);
+    sleep(59 * SECOND).await;
+    assert_silent(&events);
+    sleep(2 * SECOND).await;
+    assert_warned(&events, BLOCKED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn try_campaign_warns_only_beside_a_long_lead() {
+    let events = Events::capture();
+    let [election, _] = nodes();
+    lead_for(&election, Duration::MAX);
+    sleep(50 * SECOND).await;
+    assert!(election.try_campaign().await.unwrap().is_none());
+    assert_silent(&events);
+    sleep(20 * SECOND).await;
+    assert!(election.try_campaign().await.unwrap().is_none());
+    assert_warned(&events, BLOCKED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_jobs_that_take_turns_are_silent() {
+    let events = Events::capture();
+    let [election, _] = nodes();
+    for job in [(); 5].map(|()| lead_for(&election, 50 * SECOND)) {
+        job.await.unwrap();
+    }
+    assert_silent(&events);
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_is_silent_until_it_leads() {
+    let events = Events::capture();
+    let [leader, follower] = nodes();
+    let guard = leader.campaign().await.unwrap();
+    let shutdown = shutdown_after(600 * SECOND).leader(&follower, endless);
+    let _shutdown = shutdown.leader(&follower, endless);
+    sleep(200 * SECOND).await;
+    assert!(follower.try_campaign().await.unwrap().is_none());
+    drop(guard);
+    sleep(50 * SECOND).await;
+    assert_silent(&events);
+    sleep(20 * SECOND).await;
+    assert_warned(&events, BLOCKED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn standby_tasks_in_one_process_are_silent() {
+    let events = Events::capture();
+    let election = in_process();
+    for _ in 0..3 {
+        lead_for(&election, Duration::MAX);
+    }
+    sleep(200 * SECOND).await;
+    assert!(election.try_campaign().await.unwrap().is_none());
+    assert_silent(&events);
+}
+
+#[tokio::test(start_paused = true)]
+async fn elections_of_one_name_warn_once_if_they_lead_at_once() {
+    let events = Events::capture();
+    let other = LeaderElection::in_process("reports").unwrap();
+    let _other = other.campaign().await.unwrap();
+    for _ in 0..3 {
+        drop(in_process().campaign().await.unwrap());
+    }
+    let _first = in_process().campaign().await.unwrap();
+    sleep(SECOND).await;
+    assert_silent(&events);
+    for _ in 0..3 {
+        lead_for(&in_process(), Duration::MAX);
+        sleep(SECOND).await;
+        assert_warned(&events, &["lead at once", "name=billing", "a clone"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn elections_on_different_runtimes_are_silent() {
+    let _first = in_process().campaign().await.unwrap();
+    let second = thread::spawn(|| {
+        let events = Events::capture();
+        let runtime = Builder::new_current_thread().enable_time().build().unwrap();
+        let _second = runtime.block_on(async { in_process().campaign().await.unwrap() });
+        assert_silent(&events);
+    });
+    second.join().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_most_32_names_warn() {
+    if passes_in_own_process("elections::at_most_32_names_warn") {
+        return;
+    }
+    let events = Events::capture();
+    for number in (0..33).chain(0..33) {
+        let election = LeaderElection::in_process(format!("account-{number}")).unwrap();
+        lead_for(&election, Duration::MAX);
+    }
+    sleep(SECOND).await;
+    assert_eq!(events.warnings_with("lead at once").len(), 32);
+}

@@ -1,0 +1,10 @@
+//! The warnings about a wrong set-up, and the correct set-ups that must log none.
+
+#[path = "../support/mod.rs"]
+pub mod support;
+
+mod builder_clones;
+mod elections;
+mod fixtures;
+mod inner_deadlines;
+mod unread_keys;

@@ -1,0 +1,172 @@
+//! A route that gets idempotency keys, but has no idempotency layer.
+
+use axum::Router;
+use axum::extract::Request;
+use axum::middleware::from_fn;
+use axum::routing::{MethodRouter, any, post};
+use http::StatusCode;
+use mainstay::http::route;
+use mainstay::idempotency::{IdempotencyConfig, RunOnce};
+use mainstay::stack::Stack;
+use tokio::time::sleep;
+
+use crate::fixtures::{
+    Once, alone, assert_silent, assert_warned, in_another_task, keyed, once, send, store,
+};
+use crate::support::{Events, MS, SECOND};
+
+const WARNING: &[&str] = &[
+    "ran without an idempotency layer",
+    "name=shop",
+    "add the layer",
+];
+
+fn handler() -> MethodRouter {
+    any(async || sleep(SECOND).await)
+}
+
+/// Only `/payments` has the layer.
+fn shop(once: &Once, refunds: MethodRouter) -> Router {
+    Router::new()
+        .route("/payments", handler().layer(route(once.clone())))
+        .route("/refunds", refunds)
+        .layer(Stack::server("shop").part(once.handle()).build().unwrap())
+}
+
+#[tokio::test(start_paused = true)]
+async fn unprotected_route_warns_once() {
+    let _alone = alone().await;
+    for method in ["POST", "PATCH"] {
+        let events = Events::capture();
+        let app = shop(&once(), handler());
+        for _ in 0..2 {
+            assert_eq!(send(&app, keyed("/payments", 1)).await, 200);
+        }
+        assert_silent(&events);
+        for _ in 0..2 {
+            assert_eq!(send(&app, keyed("/refunds", 2).method(method)).await, 200);
+            assert_warned(&events, WARNING);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_protected_route_does_not_hide_the_warning() {
+    let _alone = alone().await;
+    let events = Events::capture();
+    let app = shop(&once(), handler());
+    let payment = async {
+        sleep(MS).await;
+        send(&app, keyed("/payments", 1)).await
+    };
+    tokio::join!(send(&app, keyed("/refunds", 2)), payment);
+    assert_warned(&events, WARNING);
+}
+
+#[tokio::test(start_paused = true)]
+async fn layer_that_is_on_no_route_warns() {
+    let _alone = alone().await;
+    let events = Events::capture();
+    let stack = Stack::server("shop").part(once().handle()).build().unwrap();
+    let app = Router::new()
+        .route("/", handler())
+        .layer(stack)
+        .with_state(());
+    send(&app, keyed("/", 1)).await;
+    assert_warned(&events, WARNING);
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_statuses_and_methods_are_silent() {
+    let _alone = alone().await;
+    let events = Events::capture();
+    let app = shop(&once(), handler());
+    assert_eq!(send(&app, Request::post("/refunds")).await, 200);
+    for method in ["GET", "HEAD", "PUT", "DELETE", "OPTIONS"] {
+        assert_eq!(send(&app, keyed("/refunds", 1).method(method)).await, 200);
+    }
+    for status in [303, 401, 404, 500] {
+        let respond = async move || StatusCode::from_u16(status).unwrap();
+        let app = shop(&once(), post(respond));
+        assert_eq!(send(&app, keyed("/refunds", 1)).await, status);
+    }
+    let unauthenticated = shop(&once(), post(async || [("grpc-status", "16")]));
+    assert_eq!(send(&unauthenticated, keyed("/refunds", 1)).await, 200);
+    assert_silent(&events);
+}
+
+#[tokio::test(start_paused = true)]
+async fn disabled_layer_is_silent_until_it_is_enabled() {
+    let _alone = alone().await;
+    let events = Events::capture();
+    let config = IdempotencyConfig::at_most_once();
+    let layer = once();
+    let as_part = shop(&layer, handler());
+    let on_route = shop(&once(), handler().layer(route(layer.clone())));
+    layer.handle().reconfigure(config.enabled(false)).unwrap();
+    for app in [&as_part, &on_route] {
+        assert_eq!(send(app, keyed("/refunds", 1)).await, 200);
+    }
+    assert_silent(&events);
+    layer.handle().reconfigure(config).unwrap();
+    send(&as_part, keyed("/refunds", 1)).await;
+    assert_warned(&events, WARNING);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stack_without_idempotency_is_silent() {
+    let _alone = alone().await;
+    let events = Events::capture();
+    let cloned = Stack::server("shop");
+    let _sibling = cloned.clone().idempotency(once()).build().unwrap();
+    for builder in [Stack::server("shop"), cloned] {
+        let app = Router::new().route("/", handler());
+        let app = app.layer(builder.build().unwrap());
+        assert_eq!(send(&app, keyed("/", 1)).await, 200);
+    }
+    assert_silent(&events);
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_that_any_inner_layer_reads_is_silent() {
+    let _alone = alone().await;
+    let events = Events::capture();
+    let function = RunOnce::new("refunds", IdempotencyConfig::at_most_once(), store()).unwrap();
+    let refund = async move || {
+        sleep(SECOND).await;
+        let refund = function.run("1", async || std::io::Result::Ok(()));
+        refund.await.unwrap();
+    };
+    let stack = Stack::server("inner").idempotency(once()).build().unwrap();
+    let routes: [MethodRouter; 3] = [
+        handler().layer(route(once())),
+        handler().layer(stack),
+        post(refund),
+    ];
+    for refunds in routes {
+        for refunds in [refunds.clone().layer(from_fn(in_another_task)), refunds] {
+            let app = shop(&once(), refunds);
+            assert_eq!(send(&app, keyed("/refunds", 1)).await, 200);
+            assert_silent(&events);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_that_an_outer_layer_reads_is_silent() {
+    let _alone = alone().await;
+    let events = Events::capture();
+    let app = shop(&once(), handler());
+    let clear = axum::middleware::map_request(async |mut request: Request| {
+        request.extensions_mut().clear();
+        request
+    });
+    for inner in [
+        app.clone().layer(clear),
+        app.layer(from_fn(in_another_task)),
+    ] {
+        let app = inner.layer(route(once()));
+        assert_eq!(send(&app, keyed("/refunds", 1)).await, 200);
+        assert_silent(&events);
+    }
+}
