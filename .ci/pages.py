@@ -5,6 +5,9 @@
 A page without a `[dependencies]` block has the README's lines, with the features that it names before its program.
 Pages with equal lines share a package. All packages share cargo's target folder, and start from our lock file.
 A program that is marked `no_run` needs a server or never ends, so it is only built.
+
+The short examples count as pages: their first comment names their features. `handler` is an axum handler that returns
+a `CallError`, with the README's lines.
 """
 
 import json
@@ -13,16 +16,41 @@ import shutil
 import subprocess
 import sys
 import tomllib
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 MAIN = "any-service breaker bulkhead clients coordination grpc idempotency retry servers status testing timeout tracing"
 PAGES = ["README.md", *(f"docs/{name}.md" for name in MAIN.split())]
+EXAMPLES = [f"examples/{name}.rs" for name in ("timeout", "retry", "breaker", "bulkhead", "idempotency", "trace")]
+TOKIO_FEATURE = re.compile(r"tokio's\s+feature\s+`([\w-]+)`")
 BLOCK = re.compile(r"^```(\S*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 FEATURES = set(tomllib.loads((ROOT / "Cargo.toml").read_text(encoding="utf-8"))["features"])
 
+HANDLER = """
+use axum::{Router, extract::State, routing::get};
+use mainstay::stack::{CallError, ClientStack, SendWith};
+
+async fn orders(State(stack): State<ClientStack>) -> Result<String, CallError<reqwest::Error>> {
+    let request = reqwest::Client::new().get("http://127.0.0.1:3000/orders");
+    Ok(request.send_with(&stack).await?.text().await?)
+}
+
+fn main() {
+    let _ = Router::new().route("/orders", get(orders));
+}
+"""
+
 Dependencies = dict[str, dict[str, Any]]
+
+
+@dataclass
+class Program:
+    name: str
+    introduction: str
+    code: str
+    verb: str = "run"
 
 
 def own_lines(text: str) -> Dependencies:
@@ -47,7 +75,9 @@ def dependencies(introduction: str, program: str) -> Dependencies:
         readme = own_lines((ROOT / "README.md").read_text(encoding="utf-8"))
         # An unused crate could turn on a feature that the program lacks.
         lines = {name: line for name, line in readme.items() if f"{name}::" in program}
-        lines["mainstay"] = {"features": named_features(introduction)}
+        lines["mainstay"] = {"features": named_features(TOKIO_FEATURE.sub("", introduction))}
+        for feature in TOKIO_FEATURE.findall(introduction):
+            lines["tokio"]["features"].append(feature)
     lines["mainstay"]["path"] = str(ROOT)
     return lines
 
@@ -60,19 +90,28 @@ def manifest(name: str, lines: Dependencies) -> str:
     return text
 
 
-def passes(page: str, folder: Path, packages: dict[str, Path]) -> bool:
+def program_of(page: str) -> Program:
+    if page == "handler":
+        return Program(page, program_of("README.md").introduction, HANDLER)
     text = (ROOT / page).read_text(encoding="utf-8")
-    block = next(block for block in BLOCK.finditer(text) if block[1].startswith("rust"))
-    program = block[2] if "fn main" in block[2] else block[2] + "fn main() {}\n"
-    lines = dependencies(text[: block.start()], program)
     name = Path(page).stem.lower()
+    if page in EXAMPLES:
+        return Program(f"example-{name}", text.partition("```")[0].replace("//!", ""), text)
+    block = next(block for block in BLOCK.finditer(text) if block[1].startswith("rust"))
+    code = block[2] if "fn main" in block[2] else block[2] + "fn main() {}\n"
+    return Program(name, text[: block.start()], code, "build" if "no_run" in block[1] else "run")
+
+
+def passes(page: str, folder: Path, packages: dict[str, Path]) -> bool:
+    program = program_of(page)
+    name, verb = program.name, program.verb
+    lines = dependencies(program.introduction, program.code)
     package = packages.setdefault(manifest("", lines), folder / name)
     if not package.exists():
         (package / "src/bin").mkdir(parents=True)
         (package / "Cargo.toml").write_text(manifest(f"page-{name}", lines), encoding="utf-8")
         shutil.copy(ROOT / "Cargo.lock", package)
-    (package / f"src/bin/{name}.rs").write_text(program, encoding="utf-8")
-    verb = "build" if "no_run" in block[1] else "run"
+    (package / f"src/bin/{name}.rs").write_text(program.code, encoding="utf-8")
     command = ["cargo", verb, "--quiet", "--manifest-path", str(package / "Cargo.toml"), "--bin", name]
     result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=3600)
     print(f"{page}: cargo {verb} " + ("passes" if result.returncode == 0 else f"fails\n{result.stderr}"), flush=True)
@@ -83,7 +122,8 @@ def main() -> None:
     if len(sys.argv) < 2:
         sys.exit(__doc__)
     packages: dict[str, Path] = {}
-    failed = [page for page in sys.argv[2:] or PAGES if not passes(page, Path(sys.argv[1]), packages)]
+    pages = sys.argv[2:] or ["handler", *PAGES, *EXAMPLES]
+    failed = [page for page in pages if not passes(page, Path(sys.argv[1]), packages)]
     if failed:
         sys.exit(f"the Cargo lines of these pages are not enough: {', '.join(failed)}")
 

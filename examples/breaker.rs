@@ -1,5 +1,5 @@
 //! A circuit breaker stops the calls to a service that is down, and probes it until it recovers.
-//! `cargo run --example breaker` prints:
+//! Its paused clock needs tokio's feature `test-util`. `cargo run --example breaker` prints:
 //!
 //! ```text
 //!  0 s: the service fails; the circuit is Closed

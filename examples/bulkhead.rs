@@ -12,7 +12,6 @@
 use std::io;
 use std::time::Duration;
 
-use futures::future::join_all;
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::{ConfigError, Error};
 use tower::{ServiceBuilder, ServiceExt};
@@ -41,7 +40,7 @@ async fn main() -> Result<(), ConfigError> {
         }
         result
     };
-    let results = join_all([call(1), call(2), call(3), call(4)]).await;
+    let results: [_; 4] = tokio::join!(call(1), call(2), call(3), call(4)).into();
     let succeeded = results.iter().filter(|result| result.is_ok()).count();
     println!("{succeeded} of 4 calls succeeded");
     Ok(())

@@ -10,7 +10,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use http::{Request, Response, StatusCode};
+use axum::http::{Request, Response, StatusCode};
 use mainstay::retry::RetryLayer;
 use mainstay::trace::{TraceClientLayer, TraceContext, TraceServerLayer};
 use tower::{BoxError, ServiceBuilder, ServiceExt};
