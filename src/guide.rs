@@ -408,6 +408,7 @@ pub mod changelog {}
     doc = "[balancing.md]: crate::guide::balancing",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[caching.md]: crate::guide::caching",
     doc = "[degradation.md]: crate::guide::degradation",
@@ -631,7 +632,6 @@ pub mod features {}
     doc = "[README.md#a-reqwest-client]: crate#a-reqwest-client",
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
-    doc = "[clients.md#hyper]: crate::guide::clients#hyper",
     doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
     doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
@@ -641,7 +641,9 @@ pub mod features {}
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
     doc = "[limits.md]: crate::guide::limits",
     doc = "[limits.md#a-quota]: crate::guide::limits#a-quota",
-    doc = "[operations.md]: crate::guide::operations",
+    doc = "[operations.md#warnings-about-the-set-up]: crate::guide::operations#warnings-about-the-set-up",
+    doc = "[recipes.md#a-timeout-for-one-route]: crate::guide::recipes#a-timeout-for-one-route",
+    doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
     doc = "[servers.md]: crate::guide::servers",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[tracing.md]: crate::guide::tracing",
@@ -771,6 +773,7 @@ pub mod grpc {}
     doc = "[retry.md]: crate::guide::retry",
     doc = "[servers.md#idempotency-keys]: crate::guide::servers#idempotency-keys",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
+    doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/idempotency.md"))]
@@ -893,6 +896,7 @@ pub mod migrating {}
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
+    doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
     doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
     cfg_attr(
@@ -901,6 +905,7 @@ pub mod migrating {}
     ),
     doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
     doc = "[features.md#if-a-feature-is-missing]: crate::guide::features#if-a-feature-is-missing",
+    doc = "[first-steps.md#when-the-service-grows]: crate::guide::first_steps#when-the-service-grows",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
     doc = "[mainstay::error::Kind]: crate::error::Kind",
     cfg_attr(
@@ -931,6 +936,7 @@ pub mod migrating {}
     doc = "[stacks.toml]: crate::guide::stack_settings",
     doc = "[status.md]: crate::guide::status",
     doc = "[timeout.md]: crate::guide::timeout",
+    doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/operations.md"))]
@@ -1068,6 +1074,7 @@ pub mod sdks {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[CHANGELOG.md]: crate::guide::changelog",
     cfg_attr(
         docsrs,
         doc = "[postgres/README.md#tenants]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#tenants"

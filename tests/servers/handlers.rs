@@ -5,20 +5,21 @@ use std::io;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
-use axum::middleware::map_response;
+use axum::middleware::{Next, from_fn, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use futures::StreamExt as _;
 use mainstay::deadline::DeadlineClientConfig;
 use mainstay::stack::Stack;
+use mainstay::trace::{TraceContext, TraceServerLayer};
 use mainstay::{Error, Executed, Kind, Rejection};
 use serde_json::json;
 use tokio::time::sleep;
 use tower::{BoxError, ServiceExt as _, service_fn};
 
-use crate::request;
 use crate::support::{Events, SECOND};
+use crate::{request, status};
 
 /// Sends ten bytes, one in each second.
 async fn download(_: http::Request<String>) -> Result<Response, Infallible> {
@@ -98,4 +99,24 @@ async fn foreign_error_shows_no_secret_of_its_url() {
         mainstay::grpc::status(BoxError::from(text)).message(),
         public
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn outer_middleware_needs_a_trace_layer_outside_it() {
+    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+    let require_trace =
+        async |request: axum::extract::Request, next: Next| match TraceContext::current() {
+            Some(context) if context.trace_id().to_string() == TRACE => Ok(next.run(request).await),
+            _ => Err(http::StatusCode::BAD_REQUEST),
+        };
+    let app = Router::new()
+        .route("/", get(async || ()))
+        .layer(Stack::server("api").build().unwrap())
+        .layer(from_fn(require_trace));
+    let traced = app.clone().layer(TraceServerLayer::new("edge"));
+    let parent = format!("00-{TRACE}-00f067aa0ba902b7-01");
+    for (app, expected) in [(app, 400), (traced, 200)] {
+        let request = request("/", &[("traceparent", &parent)]);
+        assert_eq!(status(&app, request).await, expected);
+    }
 }

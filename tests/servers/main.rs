@@ -2,7 +2,9 @@
 
 mod bodies;
 mod compile_error_fixes;
+mod growing_service;
 mod handlers;
+mod keyed_handlers;
 mod lag;
 mod limits;
 mod notice;
