@@ -166,14 +166,14 @@ impl Shutdown {
         use super::tasks::sealed::Sealed as _;
         use crate::coordination::Panic;
 
-        let election = election.clone();
+        let election = election.for_worker();
         self.worker(election.name().clone(), |stop| async move {
             let stopped = async {
                 stop.clone().await;
                 election.report_stop();
                 Ok(())
             };
-            let leading = async { election.lead_as_worker(job).await.into_result() };
+            let leading = async { election.lead(job).await.into_result() };
             let led = Panic::catch(std::pin::pin!(race(stopped, leading))).await;
             // Other handles may still use the election after the job has ended.
             if matches!(led, Ok(Ok(()))) {

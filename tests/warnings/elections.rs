@@ -145,7 +145,6 @@ async fn follower_is_silent_until_it_leads() {
     let shutdown = shutdown_after(600 * SECOND).leader(&follower, endless);
     let _shutdown = shutdown.leader(&follower, endless);
     sleep(200 * SECOND).await;
-    assert!(follower.try_campaign().await.unwrap().is_none());
     drop(guard);
     sleep(50 * SECOND).await;
     assert_silent(&events);
@@ -154,15 +153,40 @@ async fn follower_is_silent_until_it_leads() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn standby_tasks_in_one_process_are_silent() {
+async fn standby_tasks_are_silent_but_a_skipped_job_warns() {
     let events = Events::capture();
     let election = in_process();
     for _ in 0..3 {
         lead_for(&election, Duration::MAX);
     }
     sleep(200 * SECOND).await;
-    assert!(election.try_campaign().await.unwrap().is_none());
     assert_silent(&events);
+    assert!(election.lead_once(SECOND, endless).await.unwrap().is_none());
+    assert_warned(&events, BLOCKED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_behind_a_task_in_one_process_warns() {
+    let events = Events::capture();
+    let election = in_process();
+    lead_for(&election, Duration::MAX);
+    let _shutdown = shutdown_after(600 * SECOND).leader(&election, endless);
+    sleep(61 * SECOND).await;
+    assert_warned(&events, BLOCKED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_that_was_skipped_warns_once_the_worker_leads() {
+    let events = Events::capture();
+    let [leader, follower] = nodes();
+    let guard = leader.campaign().await.unwrap();
+    let _shutdown = shutdown_after(600 * SECOND).leader(&follower, endless);
+    sleep(200 * SECOND).await;
+    assert!(follower.lead_once(SECOND, endless).await.unwrap().is_none());
+    assert_silent(&events);
+    drop(guard);
+    sleep(5 * SECOND).await;
+    assert_warned(&events, BLOCKED);
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,11 +15,15 @@ use super::wait::{Either, pause, race};
 /// Jobs that return within this time take turns. A longer job probably loops.
 const LONGEST_TURN: Duration = Duration::from_secs(60);
 
+const SKIPPED: &str = "`try_campaign` and `lead_once` return `None` beside the leading job";
+
 /// The origin of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum JobKind {
     /// A job of `lead`, which may loop or return.
     Lead,
+    /// A job of `lead` on an `in_process` election. Its tasks compete, so they are meant to wait.
+    Standby,
     /// A job of `Shutdown::leader`, which is expected to loop.
     Worker,
 }
@@ -35,10 +39,11 @@ pub(super) struct Jobs {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Queue {
-    /// The number of jobs, including the leading one.
-    jobs: usize,
-    /// The number of those jobs that are a [`JobKind::Worker`].
-    workers: usize,
+    /// The number of [`JobKind::Lead`] jobs that wait for a term.
+    waiting_leads: usize,
+    waiting_workers: usize,
+    /// True if `try_campaign` has returned `None` while a worker waited.
+    has_skipped: bool,
     leading: Option<LeadingJob>,
 }
 
@@ -51,7 +56,16 @@ struct LeadingJob {
 
 impl Queue {
     const fn is_blocked(&self) -> bool {
-        self.leading.is_some() && self.jobs > 1
+        self.leading.is_some() && (self.waiting_leads > 0 || self.waiting_workers > 0)
+    }
+
+    fn count_waiting(&mut self, kind: JobKind, change: isize) {
+        let count = match kind {
+            JobKind::Lead => &mut self.waiting_leads,
+            JobKind::Worker => &mut self.waiting_workers,
+            JobKind::Standby => return,
+        };
+        *count = count.saturating_add_signed(change);
     }
 
     fn end_term(&mut self, token: FencingToken) {
@@ -70,11 +84,7 @@ impl Jobs {
 
     /// Counts a job until the result is dropped.
     pub(super) fn add(&self, kind: JobKind) -> QueuedJob<'_> {
-        self.change(|queue| {
-            let is_worker = kind == JobKind::Worker;
-            queue.jobs = queue.jobs.saturating_add(1);
-            queue.workers = queue.workers.saturating_add(is_worker.into());
-        });
+        self.change(|queue| queue.count_waiting(kind, 1));
         QueuedJob {
             jobs: self,
             kind,
@@ -104,19 +114,23 @@ impl Jobs {
 
     /// Warns if a looping job is the reason why `try_campaign` returns `None`.
     pub(super) fn report_skipped_campaign(&self) {
-        let Some(job) = self.queue.borrow().leading else {
+        let leading = self.queue.borrow().leading;
+        let Some(job) = leading else {
+            // A follower does not warn, so wait until the worker leads.
+            self.change(|queue| queue.has_skipped = queue.waiting_workers > 0);
             return;
         };
         let has_led = time::now().saturating_duration_since(job.since);
         if job.kind == JobKind::Worker || has_led >= LONGEST_TURN {
-            self.warn("`try_campaign` and `lead_once` return `None` while the leading job runs");
+            self.warn(SKIPPED);
         }
     }
 
     /// Warns if a shutdown stops a worker that still waits behind another worker.
     pub(super) fn report_stop(&self) {
         let queue = *self.queue.borrow();
-        if queue.workers > 1 && queue.leading.is_some_and(|job| job.kind == JobKind::Worker) {
+        if queue.waiting_workers > 0 && queue.leading.is_some_and(|job| job.kind == JobKind::Worker)
+        {
             self.warn("a second job of `Shutdown::leader` was still waiting at the shutdown");
         }
     }
@@ -135,7 +149,7 @@ impl Jobs {
                 &self.labels,
                 "a job cannot run, because another job in this process holds its election",
                 format_args!(
-                    "{cause}; an election and its clones are one lock, so run both in one job \
+                    "{cause}; an election and its clones are one lock, so combine the jobs \
                      with `tokio::join!`, or give each job an election with its own name"
                 ),
             );
@@ -160,19 +174,22 @@ impl QueuedJob<'_> {
             token,
             since: time::now(),
         };
-        self.jobs.change(|queue| queue.leading = Some(job));
+        let has_skipped = self.jobs.queue.borrow().has_skipped;
+        self.jobs.change(|queue| {
+            queue.count_waiting(self.kind, -1);
+            queue.leading = Some(job);
+        });
+        if has_skipped && self.kind == JobKind::Worker {
+            self.jobs.warn(SKIPPED);
+        }
     }
 }
 
 impl Drop for QueuedJob<'_> {
     fn drop(&mut self) {
-        self.jobs.change(|queue| {
-            let is_worker = self.kind == JobKind::Worker;
-            queue.jobs = queue.jobs.saturating_sub(1);
-            queue.workers = queue.workers.saturating_sub(is_worker.into());
-            if let Some(token) = self.token {
-                queue.end_term(token);
-            }
+        self.jobs.change(|queue| match self.token {
+            Some(token) => queue.end_term(token),
+            None => queue.count_waiting(self.kind, -1),
         });
     }
 }
