@@ -1,8 +1,7 @@
 //! Detects whether any idempotency layer has read the key of a request.
 //!
 //! A layer usually runs in the poll of the server's call, and sets a thread-local. A layer behind a
-//! `Buffer` or a `spawn` cannot be matched to a call. Its read then counts for all calls in flight,
-//! so that it never causes a false warning.
+//! `Buffer` or a `spawn` cannot be matched to a call. Its read then counts for all calls in flight.
 
 use std::cell::Cell;
 use std::num::NonZeroU32;
@@ -63,13 +62,18 @@ impl KeyWatch {
         }
     }
 
+    #[inline]
+    pub(crate) const fn is_on(self) -> bool {
+        self.started.is_some()
+    }
+
     /// Matches the reads on this thread to the call, until the result is dropped.
     #[inline]
-    pub(crate) fn enter(&mut self) -> Option<EnteredWatch<'_>> {
-        self.started.is_some().then(|| EnteredWatch {
+    pub(crate) fn enter(&mut self) -> EnteredWatch<'_> {
+        EnteredWatch {
             watch: self,
             _entered: Entered::new(KeyUse::Unread),
-        })
+        }
     }
 
     /// Returns true if the call is watched, and no layer can have read its key.

@@ -62,19 +62,19 @@ impl BuilderClones {
         });
         let kinds: Vec<_> = shared_changes.map(|(part, _)| part.kind()).collect();
         if !kinds.is_empty() {
-            self.warn(kind, &kinds);
+            self.warn(&kinds);
         }
         result
     }
 
-    fn warn(&self, setter: &str, layers: &[&str]) {
+    fn warn(&self, layers: &[&str]) {
         self.0.warning.call_once(|| {
             warning(
                 &Labels::new("stack", self.0.name.clone()),
                 "a setter changes a layer that a clone of the builder shares",
                 format_args!(
-                    "the new settings for `{setter}` also change `{}` in the clones and their \
-                     stacks; instead of `clone`, use a closure that returns a new builder",
+                    "the clones and their stacks also get new settings for `{}`; instead of \
+                     `clone`, use a closure that returns a new builder",
                     layers.join("` and `")
                 ),
             );

@@ -79,7 +79,7 @@ fn all_clones_of_a_builder_warn_once() {
     for attempts in 1..10 {
         base.clone().retry(attempts).build().unwrap();
     }
-    assert_warned(&events, &["also change `retry`"]);
+    assert_warned(&events, &["settings for `retry`"]);
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn deadline_warns_if_it_cuts_the_timeout_of_a_built_clone() {
     base.clone().deadline(60 * SECOND).build().unwrap();
     assert_silent(&events);
     base.deadline(SECOND).build().unwrap();
-    assert_warned(&events, &["`deadline` also change `timeout`"]);
+    assert_warned(&events, &["settings for `timeout`"]);
 }
 
 #[test]

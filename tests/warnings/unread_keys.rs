@@ -51,12 +51,17 @@ async fn unprotected_route_warns_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn busy_protected_route_does_not_hide_the_warning() {
+async fn calls_of_other_routes_do_not_hide_the_warning() {
     let _alone = alone().await;
     let events = Events::capture();
     let app = shop(&once(), handler());
+    let disabled = once();
+    let off = IdempotencyConfig::at_most_once().enabled(false);
+    disabled.handle().reconfigure(off).unwrap();
+    let other = Router::new().route("/", any(async || ()).layer(route(disabled)));
     let payment = async {
         sleep(MS).await;
+        send(&other, Request::get("/")).await;
         send(&app, keyed("/payments", 1)).await
     };
     tokio::join!(send(&app, keyed("/refunds", 2)), payment);

@@ -49,8 +49,8 @@ impl Shared {
                 "the caller's deadline can cancel a handler with an idempotency key",
                 format_args!(
                     "this stack or deadline layer is inside an idempotency layer, so the handler \
-                     can stop between two effects; move it outside of that layer, or build the \
-                     inner stack with `without_deadline().without_timeout()`"
+                     can stop between two effects; make the idempotency layer the innermost one, \
+                     or build this stack with `without_deadline().without_timeout()`"
                 ),
             );
         });

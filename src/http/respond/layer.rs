@@ -208,6 +208,8 @@ pub fn route<L>(layer: L) -> (RespondLayer, L, ErrorLayer) {
 impl<B: From<Bytes>> ErrorCode<B> for StatusCode {
     type Reads = Method;
 
+    const WATCHES_KEYS: bool = true;
+
     fn error_response(
         rejection: Option<&Rejection>,
         settings: &RespondSettings<Self>,

@@ -18,6 +18,8 @@ pub(crate) struct UnreadKeys {
     name: Name,
     /// The idempotency layer of the first stack that was built. The check only reads its settings.
     layer: AssertUnwindSafe<OnceLock<Option<IdempotencyLink>>>,
+    /// True if the layer is in the stack itself, so that it reads keys before any inner stack.
+    has_own_layer: Toggle,
     is_off: Toggle,
     warning: Once,
 }
@@ -38,9 +40,14 @@ impl UnreadKeys {
         Self {
             name,
             layer: AssertUnwindSafe(OnceLock::new()),
+            has_own_layer: Toggle::new(false),
             is_off: Toggle::new(false),
             warning: Once::new(),
         }
+    }
+
+    pub(crate) fn set_has_own_layer(&self) {
+        self.has_own_layer.turn(true);
     }
 
     /// Records the idempotency layer of a stack that was built.
@@ -61,12 +68,16 @@ impl UnreadKeys {
         let needs_watch = !self.is_off.is_on()
             && matches!(*request.method(), Method::POST | Method::PATCH)
             && has_key(request.headers())
-            && !has_execution(request.extensions());
-        if needs_watch && request.extensions_mut().insert(Watched).is_none() {
-            KeyWatch::start()
-        } else {
-            KeyWatch::OFF
+            && !has_execution(request.extensions())
+            && request.extensions().get::<Watched>().is_none();
+        if !needs_watch {
+            return KeyWatch::OFF;
         }
+        // The mark would cost about 450 instructions in `web/mainstay_stack_known_key`.
+        if !self.has_own_layer.is_on() {
+            request.extensions_mut().insert(Watched);
+        }
+        KeyWatch::start()
     }
 
     /// Reports the response to a request whose key no layer has read.
@@ -85,15 +96,16 @@ impl UnreadKeys {
                 &Labels::new("stack", self.name.clone()),
                 "a request with an idempotency key ran without an idempotency layer",
                 format_args!(
-                    "no layer read the key of a successful POST or PATCH, so a retry runs it \
-                     again; add the layer to each route that gets keys, or to the whole stack \
-                     with `idempotency`, and check the header and methods of its `KeyHeader`"
+                    "no layer read the key of a successful POST or PATCH, so a retry can run it \
+                     again; add the layer to each route that gets keys, and check any custom \
+                     `KeyHeader`"
                 ),
             );
         });
     }
 }
 
+#[inline]
 fn has_key(headers: &HeaderMap) -> bool {
     headers
         .keys()
