@@ -209,11 +209,12 @@ async fn elections_of_one_name_warn_once_if_they_lead_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn elections_on_different_runtimes_are_silent() {
-    let _first = in_process().campaign().await.unwrap();
-    let second = thread::spawn(|| {
+    let election = || LeaderElection::in_process("parallel").unwrap();
+    let _first = election().campaign().await.unwrap();
+    let second = thread::spawn(move || {
         let events = Events::capture();
         let runtime = Builder::new_current_thread().enable_time().build().unwrap();
-        let _second = runtime.block_on(async { in_process().campaign().await.unwrap() });
+        let _second = runtime.block_on(async { election().campaign().await.unwrap() });
         assert_silent(&events);
     });
     second.join().unwrap();
