@@ -48,7 +48,6 @@ macro_rules! all {
                 mainstay_stack_client,
                 mainstay_stack_server,
                 mainstay_stack_without_key,
-                mainstay_stack_new_key,
                 mainstay_stack_known_key,
             }
         }

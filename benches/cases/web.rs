@@ -118,19 +118,13 @@ pub(crate) fn mainstay_stack_without_key(inner: impl Inner) -> impl Case {
     server_with_idempotency(inner, post)
 }
 
-/// The same server runs a POST with a key, and stores its response.
-pub(crate) fn mainstay_stack_new_key(inner: impl Inner) -> impl Case {
-    Driven::new(server_with_idempotency(inner, keyed))
-}
-
 /// The same server replays a response.
 pub(crate) fn mainstay_stack_known_key(inner: impl Inner) -> impl Case {
     Driven::new(server_with_idempotency(inner, |_| keyed(7)))
 }
 
 fn server_with_idempotency(inner: impl Inner, request: fn(u64) -> Request<Body>) -> impl Case {
-    let store = MemoryStoreConfig::default().records(1024);
-    let store = MemoryStore::new(store.evict_oldest(true)).expect("settings in range");
+    let store = MemoryStore::new(MemoryStoreConfig::default()).expect("settings in range");
     let once = IdempotencyLayer::http("bench", IdempotencyConfig::at_most_once(), store);
     let once = once.expect("settings in range").single_tenant();
     let stack = Stack::server("bench").idempotency(once).build();
