@@ -190,6 +190,22 @@ async fn job_that_was_skipped_warns_once_the_worker_leads() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn job_skipped_beside_a_cancelled_worker_is_silent() {
+    let events = Events::capture();
+    let [leader, follower] = nodes();
+    let guard = leader.campaign().await.unwrap();
+    let cancelled = shutdown_after(600 * SECOND).leader(&follower, endless);
+    sleep(SECOND).await;
+    assert!(follower.lead_once(SECOND, endless).await.unwrap().is_none());
+    drop((cancelled, guard));
+    sleep(SECOND).await;
+    let _shutdown = shutdown_after(600 * SECOND).leader(&follower, endless);
+    sleep(5 * SECOND).await;
+    assert!(follower.is_leader());
+    assert_eq!(events.warnings_with(BLOCKED[0]), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn elections_of_one_name_warn_once_if_they_lead_at_once() {
     let events = Events::capture();
     let other = LeaderElection::in_process("reports").unwrap();

@@ -42,7 +42,7 @@ struct Queue {
     /// The number of [`JobKind::Lead`] jobs that wait for a term.
     waiting_leads: usize,
     waiting_workers: usize,
-    /// True if `try_campaign` has returned `None` while a worker waited.
+    /// True if `try_campaign` has returned `None` beside the waiting workers.
     has_skipped: bool,
     leading: Option<LeadingJob>,
 }
@@ -66,6 +66,7 @@ impl Queue {
             JobKind::Standby => return,
         };
         *count = count.saturating_add_signed(change);
+        self.has_skipped &= self.waiting_workers > 0;
     }
 
     fn end_term(&mut self, token: FencingToken) {
