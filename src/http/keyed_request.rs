@@ -1,9 +1,14 @@
-//! Recognises a request that an outer idempotency layer runs, for the warnings about the set-up.
+//! Recognises a keyed request that an outer layer has seen, for the warnings about the set-up.
 
 use http::{Extensions, HeaderMap};
 
 #[cfg(feature = "idempotency")]
 use crate::idempotency::Execution;
+
+/// Marks a request that a stack watches. If an inner stack in another task also watched it, the
+/// outer stack would miss the read.
+#[derive(Clone, Copy)]
+pub(super) struct Watched;
 
 /// Returns true if an outer idempotency layer holds the key of the request.
 #[inline]

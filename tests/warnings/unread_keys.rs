@@ -4,8 +4,8 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::from_fn;
 use axum::routing::{MethodRouter, any, post};
-use http::StatusCode;
-use mainstay::http::route;
+use http::{Method, StatusCode};
+use mainstay::http::{KeyHeader, route};
 use mainstay::idempotency::{IdempotencyConfig, RunOnce};
 use mainstay::stack::Stack;
 use tokio::time::sleep;
@@ -111,6 +111,8 @@ async fn disabled_layer_is_silent_until_it_is_enabled() {
     layer.handle().reconfigure(config.enabled(false)).unwrap();
     for app in [&as_part, &on_route] {
         assert_eq!(send(app, keyed("/refunds", 1)).await, 200);
+        let empty_key = Request::post("/refunds").header("idempotency-key", "");
+        assert_eq!(send(app, empty_key).await, 200);
     }
     assert_silent(&events);
     layer.handle().reconfigure(config).unwrap();
@@ -155,6 +157,25 @@ async fn key_that_any_inner_layer_reads_is_silent() {
             assert_silent(&events);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn ignored_key_warns_unless_an_inner_stack_reads_it() {
+    let _alone = alone().await;
+    let events = Events::capture();
+    let only_put = once().prepare(KeyHeader::new().methods([Method::PUT]));
+    let inner = Stack::server("inner").idempotency(once()).build().unwrap();
+    let protected: MethodRouter = handler().layer(inner);
+    let app = Router::new()
+        .route("/payments", protected.clone())
+        .route("/orders", protected.layer(from_fn(in_another_task)))
+        .route("/refunds", handler())
+        .layer(Stack::server("shop").idempotency(only_put).build().unwrap());
+    assert_eq!(send(&app, keyed("/payments", 1)).await, 200);
+    assert_eq!(send(&app, keyed("/orders", 2)).await, 200);
+    assert_silent(&events);
+    assert_eq!(send(&app, keyed("/refunds", 3)).await, 200);
+    assert_warned(&events, WARNING);
 }
 
 #[tokio::test(start_paused = true)]

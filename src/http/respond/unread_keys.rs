@@ -7,7 +7,7 @@ use std::sync::{Once, OnceLock};
 use http::{HeaderMap, Method, Request, StatusCode};
 
 use crate::context::KeyWatch;
-use crate::http::keyed_request::has_execution;
+use crate::http::keyed_request::{Watched, has_execution};
 use crate::sync::Toggle;
 use crate::telemetry::{Labels, warning};
 use crate::value::Name;
@@ -29,11 +29,6 @@ pub(crate) struct IdempotencyLink {
     pub(crate) id: usize,
     pub(crate) is_enabled: Box<dyn Fn() -> bool + Send + Sync>,
 }
-
-/// Marks a request that a stack watches. If an inner stack in another task also watched it, the
-/// outer stack would miss the read.
-#[derive(Clone, Copy)]
-struct Watched;
 
 impl UnreadKeys {
     pub(crate) const fn new(name: Name) -> Self {
@@ -74,6 +69,7 @@ impl UnreadKeys {
             return KeyWatch::OFF;
         }
         // The mark would cost about 450 instructions in `web/mainstay_stack_known_key`.
+        // So the stack's own layer adds it later, and only if it ignores the key.
         if !self.has_own_layer.is_on() {
             request.extensions_mut().insert(Watched);
         }
