@@ -25,6 +25,8 @@ use super::{
 pub struct IdempotencyLayer<P, C, T, K = Unscoped, X = Ambient> {
     shared: Arc<Shared<T>>,
     prepare: Arc<P>,
+    /// True if `prepare` is the default of HTTP, which reads the key of each POST and PATCH.
+    pub(crate) has_default_key_header: bool,
     capture: Arc<C>,
     scope: K,
     context: X,
@@ -53,6 +55,7 @@ impl<P, C, T> IdempotencyLayer<P, C, T> {
         Ok(Self {
             shared: Arc::new(Shared::new(name.into(), config, store)),
             prepare: Arc::new(prepare),
+            has_default_key_header: false,
             capture: Arc::new(capture),
             scope: Unscoped,
             context: Ambient,
@@ -82,6 +85,7 @@ impl<P, C, T, K, X> IdempotencyLayer<P, C, T, K, X> {
         IdempotencyLayer {
             shared: self.shared,
             prepare: self.prepare,
+            has_default_key_header: self.has_default_key_header,
             capture: self.capture,
             scope,
             context: self.context,
@@ -96,6 +100,7 @@ impl<P, C, T, K, X> IdempotencyLayer<P, C, T, K, X> {
         IdempotencyLayer {
             shared: self.shared,
             prepare: Arc::new(prepare),
+            has_default_key_header: false,
             capture: self.capture,
             scope: self.scope,
             context: self.context,
@@ -110,6 +115,7 @@ impl<P, C, T, K, X> IdempotencyLayer<P, C, T, K, X> {
         IdempotencyLayer {
             shared: self.shared,
             prepare: self.prepare,
+            has_default_key_header: self.has_default_key_header,
             capture: Arc::new(capture),
             scope: self.scope,
             context: self.context,
@@ -124,6 +130,7 @@ impl<P, C, T, K, X> IdempotencyLayer<P, C, T, K, X> {
         IdempotencyLayer {
             shared: self.shared,
             prepare: self.prepare,
+            has_default_key_header: self.has_default_key_header,
             capture: self.capture,
             scope: self.scope,
             context,
@@ -237,6 +244,7 @@ impl<P, C, T, K: Clone, X: Clone> Clone for IdempotencyLayer<P, C, T, K, X> {
         Self {
             shared: Arc::clone(&self.shared),
             prepare: Arc::clone(&self.prepare),
+            has_default_key_header: self.has_default_key_header,
             capture: Arc::clone(&self.capture),
             scope: self.scope.clone(),
             context: self.context.clone(),

@@ -43,7 +43,8 @@ impl<T> IdempotencyLayer<KeyHeader, RecordResponse, T, Unscoped, RequestContext>
         store: T,
     ) -> Result<Self, ConfigError> {
         let (prepare, capture) = (KeyHeader::default(), RecordResponse::default());
-        let layer = IdempotencyLayer::new(name, config, prepare, capture, store)?;
+        let mut layer = IdempotencyLayer::new(name, config, prepare, capture, store)?;
+        layer.has_default_key_header = true;
         Ok(layer.context(RequestContext::default()))
     }
 }

@@ -82,7 +82,7 @@ use super::{Part, PartConfig, Registry, StackHandle, defaults};
 /// # Second calls and clones
 /// A second call of a setter replaces the first. That also holds for a whole config, for
 /// [`registry`](Self::registry), and for a layer's setters, such as `prepare`. So put all settings
-/// of one layer into one config.
+/// of one layer into one config. Each call of [`part`](Self::part) adds a part.
 ///
 /// **Clones of a builder share their layers,** with their settings, circuit and permits. A setter
 /// such as `retry` then changes the stacks of all clones, and logs a warning. For separate stacks

@@ -1,6 +1,6 @@
 //! Warns if a builder's setter changes a layer that a clone of the builder shares.
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 
 use crate::sync::Toggle;
 use crate::telemetry::{Labels, warning};
@@ -20,7 +20,7 @@ pub(super) struct BuilderClones(Arc<Shared>);
 struct Shared {
     name: Name,
     has_built: Toggle,
-    warning: Once,
+    has_warned: Toggle,
 }
 
 impl BuilderClones {
@@ -28,7 +28,7 @@ impl BuilderClones {
         Self(Arc::new(Shared {
             name,
             has_built: Toggle::new(false),
-            warning: Once::new(),
+            has_warned: Toggle::new(false),
         }))
     }
 
@@ -68,7 +68,7 @@ impl BuilderClones {
     }
 
     fn warn(&self, layers: &[&str]) {
-        self.0.warning.call_once(|| {
+        if self.0.has_warned.turn_on_first() {
             warning(
                 &Labels::new("stack", self.0.name.clone()),
                 "a setter changes a layer that a clone of the builder shares",
@@ -78,7 +78,7 @@ impl BuilderClones {
                     layers.join("` and `")
                 ),
             );
-        });
+        }
     }
 }
 

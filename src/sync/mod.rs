@@ -149,6 +149,14 @@ impl Toggle {
     pub(crate) fn turn(&self, is_on: bool) {
         self.0.store(is_on, Ordering::Relaxed);
     }
+
+    /// Turns the flag on. Returns true for the one call that found it off.
+    ///
+    /// Use it for a single warning. With `Once`, a panic in the log would fail every later call.
+    pub(crate) fn turn_on_first(&self) -> bool {
+        // Ordering: Relaxed suffices, as for `turn`.
+        !self.is_on() && !self.0.swap(true, Ordering::Relaxed)
+    }
 }
 
 /// A number that threads add to, for telemetry.

@@ -5,8 +5,8 @@ use std::thread;
 use std::time::Duration;
 
 use mainstay::coordination::{
-    AcceptorId, AcceptorService, ElectionConfig, EphemeralTokenStore, LeaderElection, NodeId,
-    QuorumConfig, QuorumLease, Term, Timing, TimingConfig, TokioClock,
+    AcceptorId, AcceptorService, ElectionConfig, EphemeralTokenStore, LeaderElection, LeaseStore,
+    NodeId, QuorumConfig, QuorumLease, Term, Timing, TimingConfig, TokioClock,
 };
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use tokio::runtime::Builder;
@@ -14,21 +14,34 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use crate::fixtures::{assert_silent, assert_warned};
-use crate::support::{Events, SECOND, passes_in_own_process};
+use crate::support::{Events, MS, SECOND, passes_in_own_process};
 
 const BLOCKED: &[&str] = &["a job cannot run", "name=billing", "tokio::join!"];
 
-/// Returns the elections of two nodes for one lock.
-fn nodes() -> [LeaderElection; 2] {
+/// Returns the leases of two nodes for one lock.
+fn leases() -> [impl LeaseStore; 2] {
     let timing = Timing::new(TimingConfig::default()).unwrap();
     let (id, clock) = (AcceptorId(1), TokioClock::new());
     let tokens = EphemeralTokenStore::new("billing");
     let acceptor = AcceptorService::embedded("billing", id, timing, tokens, clock);
     [1, 2].map(|node| {
         let config = QuorumConfig::new(timing).clock(clock);
-        let lease = QuorumLease::new("billing", NodeId(node), [(id, acceptor.clone())], config);
-        LeaderElection::new("billing", lease.unwrap(), ElectionConfig::default()).unwrap()
+        QuorumLease::new("billing", NodeId(node), [(id, acceptor.clone())], config).unwrap()
     })
+}
+
+fn nodes() -> [LeaderElection; 2] {
+    leases().map(|lease| LeaderElection::new("billing", lease, ElectionConfig::default()).unwrap())
+}
+
+/// Returns an election whose lock is free, but whose campaigns take a second.
+fn slow_to_win() -> LeaderElection {
+    let [lease, _] = leases();
+    let config = ElectionConfig::default().sealing(async |_| {
+        sleep(SECOND).await;
+        Ok(())
+    });
+    LeaderElection::new("billing", lease, config).unwrap()
 }
 
 fn in_process() -> LeaderElection {
@@ -178,30 +191,42 @@ async fn worker_behind_a_task_in_one_process_warns() {
 #[tokio::test(start_paused = true)]
 async fn job_that_was_skipped_warns_once_the_worker_leads() {
     let events = Events::capture();
+    let election = slow_to_win();
+    let _shutdown = shutdown_after(600 * SECOND).leader(&election, endless);
+    sleep(MS).await;
+    assert!(election.lead_once(SECOND, endless).await.unwrap().is_none());
+    assert_silent(&events);
+    sleep(5 * SECOND).await;
+    assert_warned(&events, BLOCKED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_skipped_on_a_follower_is_silent() {
+    let events = Events::capture();
     let [leader, follower] = nodes();
     let guard = leader.campaign().await.unwrap();
     let _shutdown = shutdown_after(600 * SECOND).leader(&follower, endless);
     sleep(200 * SECOND).await;
     assert!(follower.lead_once(SECOND, endless).await.unwrap().is_none());
-    assert_silent(&events);
     drop(guard);
     sleep(5 * SECOND).await;
+    assert_silent(&events);
+    assert!(follower.lead_once(SECOND, endless).await.unwrap().is_none());
     assert_warned(&events, BLOCKED);
 }
 
 #[tokio::test(start_paused = true)]
 async fn job_skipped_beside_a_cancelled_worker_is_silent() {
     let events = Events::capture();
-    let [leader, follower] = nodes();
-    let guard = leader.campaign().await.unwrap();
-    let cancelled = shutdown_after(600 * SECOND).leader(&follower, endless);
+    let election = slow_to_win();
+    let cancelled = shutdown_after(600 * SECOND).leader(&election, endless);
+    sleep(MS).await;
+    assert!(election.lead_once(SECOND, endless).await.unwrap().is_none());
+    drop(cancelled);
     sleep(SECOND).await;
-    assert!(follower.lead_once(SECOND, endless).await.unwrap().is_none());
-    drop((cancelled, guard));
-    sleep(SECOND).await;
-    let _shutdown = shutdown_after(600 * SECOND).leader(&follower, endless);
-    sleep(5 * SECOND).await;
-    assert!(follower.is_leader());
+    let _shutdown = shutdown_after(600 * SECOND).leader(&election, endless);
+    sleep(20 * SECOND).await;
+    assert!(election.is_leader());
     assert_eq!(events.warnings_with(BLOCKED[0]), [""; 0]);
 }
 

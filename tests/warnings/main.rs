@@ -5,6 +5,7 @@ pub mod support;
 
 mod builder_clones;
 mod elections;
+mod failing_log;
 mod fixtures;
 mod inner_deadlines;
 mod unread_keys;

@@ -1,14 +1,21 @@
 //! A route that gets idempotency keys, but has no idempotency layer.
 
+use std::io;
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use axum::Router;
+use axum::body::Body;
 use axum::extract::Request;
 use axum::middleware::from_fn;
 use axum::routing::{MethodRouter, any, post};
-use http::{Method, StatusCode};
+use http::{Method, Response, StatusCode};
+use http_body_util::BodyExt as _;
+use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::http::{KeyHeader, route};
 use mainstay::idempotency::{IdempotencyConfig, RunOnce};
 use mainstay::stack::Stack;
 use tokio::time::sleep;
+use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{
     Once, alone, assert_silent, assert_warned, in_another_task, keyed, once, send, store,
@@ -108,8 +115,10 @@ async fn disabled_layer_is_silent_until_it_is_enabled() {
     let layer = once();
     let as_part = shop(&layer, handler());
     let on_route = shop(&once(), handler().layer(route(layer.clone())));
+    let spawned = (from_fn(in_another_task), route(layer.clone()));
+    let in_task = shop(&once(), handler().layer(spawned));
     layer.handle().reconfigure(config.enabled(false)).unwrap();
-    for app in [&as_part, &on_route] {
+    for app in [&as_part, &on_route, &in_task] {
         assert_eq!(send(app, keyed("/refunds", 1)).await, 200);
         let empty_key = Request::post("/refunds").header("idempotency-key", "");
         assert_eq!(send(app, empty_key).await, 200);
@@ -141,7 +150,7 @@ async fn key_that_any_inner_layer_reads_is_silent() {
     let function = RunOnce::new("refunds", IdempotencyConfig::at_most_once(), store()).unwrap();
     let refund = async move || {
         sleep(SECOND).await;
-        let refund = function.run("1", async || std::io::Result::Ok(()));
+        let refund = function.run("1", async || io::Result::Ok(()));
         refund.await.unwrap();
     };
     let stack = Stack::server("inner").idempotency(once()).build().unwrap();
@@ -195,4 +204,33 @@ async fn key_that_an_outer_layer_reads_is_silent() {
         assert_eq!(send(&app, keyed("/refunds", 1)).await, 200);
         assert_silent(&events);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn extensions_of_a_watched_request_do_not_bypass_a_cache() {
+    static FETCHES: AtomicU32 = AtomicU32::new(0);
+    let prices = service_fn(async |_: Request<_>| {
+        FETCHES.fetch_add(1, Ordering::Relaxed);
+        let response = Response::builder().header("cache-control", "public, max-age=600");
+        io::Result::Ok(response.body(Body::from("7")).unwrap())
+    });
+    let cache = CacheLayer::http("prices", CacheConfig::default()).unwrap();
+    let client = Stack::client("prices").cache(cache).build().unwrap();
+    let client = client.layer(prices);
+    let handler = service_fn(|request: Request<_>| {
+        let mut get = Request::get("http://prices/").body(String::new()).unwrap();
+        *get.extensions_mut() = request.extensions().clone();
+        let response = client.clone().oneshot(get);
+        async {
+            let price = response.await.unwrap().collect().await.unwrap();
+            io::Result::Ok(Response::new(Body::from(price.to_bytes())))
+        }
+    });
+    let stack = Stack::server("shop").map_bulkhead(|bulkhead| bulkhead.attach(false));
+    let app = stack.part(once().handle()).build().unwrap().layer(handler);
+    for key in 0..2 {
+        let request = keyed("/", key).body(Body::empty()).unwrap();
+        assert_eq!(app.clone().oneshot(request).await.unwrap().status(), 200);
+    }
+    assert_eq!(FETCHES.load(Ordering::Relaxed), 1);
 }

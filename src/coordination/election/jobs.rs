@@ -1,12 +1,12 @@
 //! Warns of a job that cannot run, because another job of this process holds its election.
 
 use std::future::pending;
-use std::sync::Once;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
 use crate::coordination::FencingToken;
+use crate::sync::Toggle;
 use crate::telemetry::{Labels, warning};
 use crate::time::{self, Instant};
 
@@ -34,7 +34,7 @@ pub(super) struct Jobs {
     /// Notifies only if [`Queue::is_blocked`] changes.
     queue: watch::Sender<Queue>,
     labels: Labels,
-    warning: Once,
+    has_warned: Toggle,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -44,6 +44,8 @@ struct Queue {
     waiting_workers: usize,
     /// True if `try_campaign` has returned `None` beside the waiting workers.
     has_skipped: bool,
+    /// True if another node led while the workers waited. A skipped job could not have run then.
+    has_followed: bool,
     leading: Option<LeadingJob>,
 }
 
@@ -66,7 +68,10 @@ impl Queue {
             JobKind::Standby => return,
         };
         *count = count.saturating_add_signed(change);
-        self.has_skipped &= self.waiting_workers > 0;
+        if self.waiting_workers == 0 {
+            self.has_skipped = false;
+            self.has_followed = false;
+        }
     }
 
     fn end_term(&mut self, token: FencingToken) {
@@ -79,7 +84,7 @@ impl Jobs {
         Self {
             queue: watch::Sender::new(Queue::default()),
             labels,
-            warning: Once::new(),
+            has_warned: Toggle::new(false),
         }
     }
 
@@ -98,16 +103,21 @@ impl Jobs {
         self.change(|queue| queue.end_term(token));
     }
 
+    /// Records that a campaign has found another leader.
+    pub(super) fn other_node_leads(&self) {
+        self.change(|queue| queue.has_followed = queue.waiting_workers > 0);
+    }
+
     /// Warns if jobs wait too long behind the job of the current term. Never returns.
     ///
     /// The driver polls this future, so all waiting jobs share one timer.
     pub(super) async fn watch_term<T>(&self) -> T {
         let mut queue = self.queue.subscribe();
-        while !self.warning.is_completed() {
+        while !self.has_warned.is_on() {
             // The channel stays open, because `self` has the sender.
             drop(queue.wait_for(Queue::is_blocked).await);
             if let Either::Right(()) = race(queue.changed(), pause(LONGEST_TURN)).await {
-                self.warn("a job has waited a minute behind the leading job");
+                self.warn("the leading job has kept other jobs waiting for a minute");
             }
         }
         pending().await
@@ -145,7 +155,7 @@ impl Jobs {
     }
 
     fn warn(&self, cause: &str) {
-        self.warning.call_once(|| {
+        if self.has_warned.turn_on_first() {
             warning(
                 &self.labels,
                 "a job cannot run, because another job in this process holds its election",
@@ -154,7 +164,7 @@ impl Jobs {
                      with `tokio::join!`, or give each job an election with its own name"
                 ),
             );
-        });
+        }
     }
 }
 
@@ -175,12 +185,12 @@ impl QueuedJob<'_> {
             token,
             since: time::now(),
         };
-        let has_skipped = self.jobs.queue.borrow().has_skipped;
+        let before = *self.jobs.queue.borrow();
         self.jobs.change(|queue| {
             queue.count_waiting(self.kind, -1);
             queue.leading = Some(job);
         });
-        if has_skipped && self.kind == JobKind::Worker {
+        if before.has_skipped && !before.has_followed && self.kind == JobKind::Worker {
             self.jobs.warn(SKIPPED);
         }
     }

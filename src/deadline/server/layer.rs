@@ -1,6 +1,6 @@
 //! The server layer and its handle.
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 
 use tower::Layer;
 
@@ -9,7 +9,7 @@ use crate::deadline::share::SharedRejections;
 use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
 use crate::layer::{SettingsOnly, Validate, handle};
-use crate::sync::Settings;
+use crate::sync::{Settings, Toggle};
 use crate::telemetry::{Calls, Counter, Labels, Metered, warning};
 use crate::value::Name;
 
@@ -37,13 +37,13 @@ pub(super) struct Shared {
     pub(super) admitted: Counter,
     pub(super) settings: Settings<DeadlineServerConfig>,
     pub(super) rejections: SharedRejections,
-    keyed_handler_warning: Once,
+    has_warned_of_keyed_handler: Toggle,
 }
 
 impl Shared {
     #[cold]
     pub(super) fn warn_of_keyed_handler(&self) {
-        self.keyed_handler_warning.call_once(|| {
+        if self.has_warned_of_keyed_handler.turn_on_first() {
             warning(
                 self.counters.calls().labels(),
                 "the caller's deadline can cancel a handler with an idempotency key",
@@ -53,7 +53,7 @@ impl Shared {
                      or build this stack with `without_deadline().without_timeout()`"
                 ),
             );
-        });
+        }
     }
 }
 
@@ -84,7 +84,7 @@ impl DeadlineServerLayer {
             counters: Counters::new(labels, &[Kind::DeadlineExceeded]),
             settings: Settings::new(config),
             rejections: SharedRejections::default(),
-            keyed_handler_warning: Once::new(),
+            has_warned_of_keyed_handler: Toggle::new(false),
         };
         Ok(Self {
             shared: Arc::new(shared),

@@ -2,12 +2,13 @@
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Once, OnceLock};
+use std::sync::OnceLock;
 
 use http::{HeaderMap, Method, Request, StatusCode};
 
 use crate::context::KeyWatch;
 use crate::http::keyed_request::{Watched, has_execution};
+use crate::http::replay::has_idempotency_key;
 use crate::sync::Toggle;
 use crate::telemetry::{Labels, warning};
 use crate::value::Name;
@@ -18,10 +19,10 @@ pub(crate) struct UnreadKeys {
     name: Name,
     /// The idempotency layer of the first stack that was built. The check only reads its settings.
     layer: AssertUnwindSafe<OnceLock<Option<IdempotencyLink>>>,
-    /// True if the layer is in the stack itself, so that it reads keys before any inner stack.
-    has_own_layer: Toggle,
+    /// True if the stack's own layer reads each key before any inner stack, and rejects empty keys.
+    reads_all_keys: Toggle,
     is_off: Toggle,
-    warning: Once,
+    has_warned: Toggle,
 }
 
 /// Refers to the idempotency layer of a stack, and does not keep it alive.
@@ -35,14 +36,14 @@ impl UnreadKeys {
         Self {
             name,
             layer: AssertUnwindSafe(OnceLock::new()),
-            has_own_layer: Toggle::new(false),
+            reads_all_keys: Toggle::new(false),
             is_off: Toggle::new(false),
-            warning: Once::new(),
+            has_warned: Toggle::new(false),
         }
     }
 
-    pub(crate) fn set_has_own_layer(&self) {
-        self.has_own_layer.turn(true);
+    pub(crate) fn set_reads_all_keys(&self, reads_all_keys: bool) {
+        self.reads_all_keys.turn(reads_all_keys);
     }
 
     /// Records the idempotency layer of a stack that was built.
@@ -69,8 +70,11 @@ impl UnreadKeys {
             return KeyWatch::OFF;
         }
         // The mark would cost about 450 instructions in `web/mainstay_stack_known_key`.
-        // So the stack's own layer adds it later, and only if it ignores the key.
-        if !self.has_own_layer.is_on() {
+        if !self.reads_all_keys.is_on() {
+            if !has_idempotency_key(request) {
+                // The header is empty.
+                return KeyWatch::OFF;
+            }
             request.extensions_mut().insert(Watched);
         }
         KeyWatch::start()
@@ -87,7 +91,7 @@ impl UnreadKeys {
         if !status.is_success() || has_failed || !(layer.is_enabled)() {
             return;
         }
-        self.warning.call_once(|| {
+        if self.has_warned.turn_on_first() {
             warning(
                 &Labels::new("stack", self.name.clone()),
                 "a request with an idempotency key ran without an idempotency layer",
@@ -97,7 +101,7 @@ impl UnreadKeys {
                      `KeyHeader`"
                 ),
             );
-        });
+        }
     }
 }
 
