@@ -34,6 +34,12 @@ impl KeyUse {
             None => OTHER_READS.advance(),
         });
     }
+
+    /// Returns true if the current call is watched, and no layer has read its key so far.
+    #[inline]
+    pub(crate) fn is_unread() -> bool {
+        with(&CURRENT, Cell::get) == Some(Self::Unread)
+    }
 }
 
 impl CurrentValue for KeyUse {

@@ -117,8 +117,14 @@ async fn disabled_layer_is_silent_until_it_is_enabled() {
     let on_route = shop(&once(), handler().layer(route(layer.clone())));
     let spawned = (from_fn(in_another_task), route(layer.clone()));
     let in_task = shop(&once(), handler().layer(spawned));
+    let rename = axum::middleware::map_request(async |mut request: Request| {
+        let key = request.headers_mut().remove("idempotency-key").unwrap();
+        request.headers_mut().insert("x-key", key);
+        request
+    });
+    let renamed = shop(&once(), handler().layer((rename, route(layer.clone()))));
     layer.handle().reconfigure(config.enabled(false)).unwrap();
-    for app in [&as_part, &on_route, &in_task] {
+    for app in [&as_part, &on_route, &in_task, &renamed] {
         assert_eq!(send(app, keyed("/refunds", 1)).await, 200);
         let empty_key = Request::post("/refunds").header("idempotency-key", "");
         assert_eq!(send(app, empty_key).await, 200);
