@@ -56,9 +56,10 @@ fn named<'a>(files: impl Iterator<Item = &'a Source>) -> BTreeMap<&'a str, (&'a 
     let mut metrics = BTreeMap::new();
     for file in files {
         for token in file.untested() {
-            if let Kind::Text(text) = &token.kind
-                && text.starts_with("mainstay_")
-            {
+            let Kind::Text(text) = &token.kind else {
+                continue;
+            };
+            if text.starts_with("mainstay_") {
                 metrics.insert(text.as_str(), (file, token.line));
             }
         }
