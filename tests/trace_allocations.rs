@@ -9,6 +9,11 @@ use mainstay::context::{Carrier, Field};
 use mainstay::trace::{TraceClientLayer, TraceContext, TraceServerLayer};
 use tower::{Layer as _, Service as _};
 
+use crate::compiler::assert_allocations;
+
+#[path = "support/compiler.rs"]
+pub mod compiler;
+
 const PARENT: &[u8] = b"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
 /// A field stored inline, as in a protocol with frames of fixed size.
@@ -85,7 +90,7 @@ fn hop_with_state_allocates_once() {
     let state: &[u8] = b"congo=t61rcWkgMzE, rojo=00f067aa0ba902b7,,foo@bar= 1";
     let inbound = Frame::new(PARENT, state);
     let mut outbound = Frame::new(b"", b"");
-    assert_eq!(hop(&inbound, &mut outbound), 1);
+    assert_allocations(hop(&inbound, &mut outbound), 1, "the list");
     let written = outbound.get_all(Field::new("tracestate").unwrap()).next();
     assert_eq!(
         written,
@@ -122,9 +127,9 @@ fn each_written_http_header_allocates_once() {
         "traceparent",
         http::HeaderValue::from_bytes(PARENT).unwrap(),
     );
-    assert_eq!(hop(&inbound, &mut headers()), 1);
+    assert_allocations(hop(&inbound, &mut headers()), 1, "one field");
     inbound.insert("tracestate", http::HeaderValue::from_static("a=1,b=2"));
-    assert_eq!(hop(&inbound, &mut headers()), 3, "the list and two fields");
+    assert_allocations(hop(&inbound, &mut headers()), 3, "the list and two fields");
 }
 
 /// Attaching a value to empty extensions costs three allocations: their map, its table and the
@@ -148,7 +153,7 @@ fn layers_allocate_only_the_header_and_the_extension() {
         };
         // The first call on a thread creates its thread-locals.
         ask();
-        assert_eq!(ask(), allocations, "attaches: {attaches}");
+        assert_allocations(ask(), allocations, &format!("attach({attaches})"));
     }
 }
 

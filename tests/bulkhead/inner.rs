@@ -15,7 +15,7 @@ use tower::limit::ConcurrencyLimit;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
 
 use crate::fixtures::config;
-use crate::support::SECOND;
+use crate::support::{SECOND, size_limit};
 
 fn over<S>(config: BulkheadConfig, inner: S) -> (Bulkhead<S>, BulkheadHandle) {
     let layer = BulkheadLayer::new("inner", config).unwrap();
@@ -349,12 +349,12 @@ fn response_future_is_little_larger_than_the_inner_one() {
     type Response<const N: usize> =
         mainstay::bulkhead::ResponseFuture<Large<N>, (), mainstay::bulkhead::UntilResponse>;
     assert!(
-        size_of::<Response<8>>() <= 288,
+        size_of::<Response<8>>() <= size_limit(288),
         "{}",
         size_of::<Response<8>>()
     );
     assert!(
-        size_of::<Response<4096>>() <= 4096 + 64,
+        size_of::<Response<4096>>() <= 4096 + size_limit(64),
         "{}",
         size_of::<Response<4096>>()
     );

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
 use crate::fixtures::{self, HOUR, MINUTE};
-use crate::support::{SECOND, few_of, full, runtime};
+use crate::support::{SECOND, few_of, full, is_exact, runtime};
 use crate::web::{FRESH, Web, config, headers, http, request, response};
 
 #[derive(Clone, Copy, Debug)]
@@ -132,6 +132,8 @@ fn real_memory_is_within_a_quarter_of_the_capacity() {
         let used = allocation_counter::measure(|| runtime.block_on(fill)).bytes_current;
         let share = f64::from(i32::try_from(used).unwrap() - TABLES) / f64::from(CAPACITY);
         println!("{fields} headers and {body} bytes: {share:.2} of the capacity");
-        assert!((0.75..1.25).contains(&share), "{share}");
+        // The estimate of an entry assumes the layouts of CI's compiler.
+        let allowed = if is_exact() { 0.75..1.25 } else { 0.5..2.0 };
+        assert!(allowed.contains(&share), "{share}");
     }
 }

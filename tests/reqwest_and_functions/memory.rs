@@ -8,6 +8,8 @@ use http::{Request, Response};
 use mainstay::stack::{FunctionStack, PerKeyLayer, Stack};
 use tower::{Layer, ServiceExt, service_fn};
 
+use crate::support::{assert_allocations, size_limit};
+
 #[tokio::test(start_paused = true)]
 async fn run_allocates_the_retry_state_and_two_futures() {
     let stack: FunctionStack = Stack::plain_client("db").build().unwrap().into();
@@ -18,7 +20,7 @@ async fn run_allocates_the_retry_state_and_two_futures() {
     call();
     // On macOS, the mutex of the call allocates too.
     let mutex = u64::from(cfg!(target_os = "macos"));
-    assert_eq!(measure(call).count_total, 3 + mutex);
+    assert_allocations(measure(call).count_total, 3 + mutex, "a call");
 }
 
 #[tokio::test(start_paused = true)]
@@ -36,5 +38,6 @@ async fn key_takes_at_most_8_kb() {
     assert_eq!(keys.handle().keys().len(), 500);
     // On macOS, each mutex takes another 72 bytes.
     let mutexes = if cfg!(target_os = "macos") { 1000 } else { 0 };
-    assert!(held.bytes_current / 500 <= 8000 + mutexes, "{held:?}");
+    let each_key = usize::try_from(held.bytes_current / 500).unwrap();
+    assert!(each_key <= size_limit(8000 + mutexes), "{held:?}");
 }

@@ -11,7 +11,7 @@ use tower::limit::{ConcurrencyLimit, ConcurrencyLimitLayer};
 use tower::{Layer, Service, ServiceExt};
 
 use crate::fixtures::*;
-use crate::support::{MS, Metrics, SECOND};
+use crate::support::{MS, Metrics, SECOND, size_limit};
 use crate::telemetry::counted_outcomes;
 
 type Limited = ConcurrencyLimit<Server>;
@@ -181,5 +181,5 @@ async fn response_future_is_small() {
     let call = service.ready().await.unwrap().call(Request::default());
     let size = size_of_val(&call);
     println!("{size} bytes over an attempt of {}", size_of::<Running>());
-    assert!(size <= 352, "{size}");
+    assert!(size <= size_limit(352), "{size}");
 }

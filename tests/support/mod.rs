@@ -12,6 +12,7 @@
 
 mod amounts;
 mod body;
+mod compiler;
 mod events;
 mod message;
 mod metrics;
@@ -23,6 +24,7 @@ mod time;
 
 pub use amounts::{few_of, is_thorough, rounds, short_or};
 pub use body::{Body, Broken, Item, data, frames, full, headers, trailers};
+pub use compiler::{assert_allocations, is_exact, size_limit};
 pub use events::{Events, Line};
 pub use message::Message;
 pub use metrics::{Change, Metrics};

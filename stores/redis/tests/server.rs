@@ -356,5 +356,8 @@ async fn futures_of_the_store_are_small() {
         size_of_val(&store.finish(&claim, Stored::Record(Bytes::new()))),
         size_of_val(&store.release(&claim)),
     ];
-    assert!(sizes.iter().all(|bytes| *bytes < 1500), "{sizes:?}");
+    // The layout depends on the compiler. CI sets this variable for the one that it pins.
+    let is_exact = std::env::var_os("MAINSTAY_EXACT").is_some();
+    let limit = if is_exact { 1500 } else { 2 * 1500 };
+    assert!(sizes.iter().all(|bytes| *bytes < limit), "{sizes:?}");
 }

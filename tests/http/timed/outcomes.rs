@@ -83,7 +83,8 @@ impl Body for Panics {
     type Error = Broken;
 
     fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Item>> {
-        self.polls = self.polls.checked_sub(1).expect("no polls left");
+        assert!(self.polls > 0, "no polls left");
+        self.polls -= 1;
         Poll::Pending
     }
 }
@@ -103,7 +104,7 @@ async fn panic_unwinds_and_leaks_nothing() {
         }
         let panic = catch_unwind(AssertUnwindSafe(|| poll(&mut body).is_pending()));
         let message = panic.unwrap_err();
-        assert_eq!(message.downcast_ref::<String>().unwrap(), "no polls left");
+        assert_eq!(message.downcast_ref(), Some(&"no polls left"));
         drop(body);
         assert_eq!(Arc::strong_count(&alive), 1);
     }

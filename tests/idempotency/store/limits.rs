@@ -10,7 +10,7 @@ use mainstay::idempotency::{
 };
 
 use super::fixtures::{ACQUIRED, KEY, RETENTION, claim, claims, done, finishes, memory, record};
-use crate::support::few_of;
+use crate::support::{few_of, size_limit};
 
 const DEMOTED: Claimed = Claimed::Done(Stored::Tombstone(Tombstone::Demoted));
 
@@ -286,6 +286,10 @@ async fn key_uses_no_more_memory_than_is_counted() {
         let counted = store.snapshot().bytes();
         let taken = usize::try_from(info.bytes_current).unwrap();
         println!("{keys} keys: {taken} bytes, counted as {counted}");
-        assert!(taken <= counted, "{taken} bytes, counted as {counted}");
+        // The count assumes the hash table of CI's compiler.
+        assert!(
+            taken <= size_limit(counted),
+            "{taken} bytes, counted as {counted}"
+        );
     }
 }
