@@ -6,6 +6,7 @@ Prints one line for each check: `ok` or `FAILED`, its name, and the observed val
 """
 
 import json
+import os
 import signal
 import sys
 import time
@@ -316,6 +317,8 @@ def our_service_does_not_change_the_number_of_spans(p: Peers) -> Result:
 
 def main() -> None:
     _, program = sys.argv
+    # requests and grpcio would send even loopback calls to the proxy of `http_proxy`.
+    os.environ.update(no_proxy="127.0.0.1", no_grpc_proxy="127.0.0.1")
     # Exits through the `with` blocks, which stop every process.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     failed = 0

@@ -7,6 +7,7 @@ two more clients call a route without a stack, whose responses do not end their 
 """
 
 import json
+import os
 import signal
 import socket
 import subprocess
@@ -191,6 +192,8 @@ def deploy(program: str, deployments: int) -> dict[str, Results]:
 def main() -> None:
     _, program, *count = sys.argv
     deployments = int(count[0]) if count else 20
+    # requests and grpcio would send even loopback calls to the proxy of `http_proxy`.
+    os.environ.update(no_proxy="127.0.0.1", no_grpc_proxy="127.0.0.1")
     # Exits through the `with` blocks, which stop every process.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     faults = []

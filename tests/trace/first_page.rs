@@ -28,10 +28,11 @@ async fn reserve() {
 
 #[tokio::main]
 async fn main() -> Result<(), axum::BoxError> {
-    tracing_subscriber::fmt().init();
+    tracing_subscriber::fmt().log_internal_errors(false).init();
     let stock_url = start("stock", Router::new().route("/", get(reserve))).await?;
 
-    let client = reqwest::Client::new();
+    let client = reqwest::Client::builder().no_proxy().build()?; // both services are local
+    let caller = client.clone();
     let stock = Stack::client("stock").trace().build()?; // sends the trace headers
     let order = async move || {
         let result = client.get(stock_url).send_with(&stock).await;
@@ -40,6 +41,6 @@ async fn main() -> Result<(), axum::BoxError> {
     };
     let api_url = start("api", Router::new().route("/", get(order))).await?;
 
-    reqwest::get(api_url).await?.error_for_status()?;
+    caller.get(api_url).send().await?.error_for_status()?;
     Ok(())
 }

@@ -20,11 +20,7 @@ fn two_services_log_one_trace_id() {
     }
     let output = Command::new(env::current_exe().unwrap())
         .args(["two_services_log_one_trace_id", "--nocapture"])
-        .envs([
-            (IS_CHILD, "1"),
-            ("NO_COLOR", "1"),
-            ("NO_PROXY", "127.0.0.1"),
-        ])
+        .envs([(IS_CHILD, "1"), ("NO_COLOR", "1")])
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");

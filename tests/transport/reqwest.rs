@@ -29,7 +29,7 @@ type Response = http::Response<reqwest::Body>;
 
 /// By default, reqwest itself retries requests that a server did not process.
 fn builder() -> ClientBuilder {
-    Client::builder().retry(reqwest::retry::never())
+    Client::builder().no_proxy().retry(reqwest::retry::never())
 }
 
 async fn send_by<K>(by: K, builder: ClientBuilder, request: Request<Upload>) -> Seen
@@ -143,7 +143,9 @@ async fn recorded_upload_is_sent_again() {
         .replay_bodies()
         .build()
         .unwrap()
-        .service(ReqwestService::new(Client::new()));
+        .service(ReqwestService::new(
+            Client::builder().no_proxy().build().unwrap(),
+        ));
     let request = Request::post(url)
         .header("idempotency-key", "7")
         .body(reqwest::Body::from("a report"))
@@ -161,7 +163,7 @@ async fn response_keeps_the_url_that_responded() {
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, app).into_future());
 
-    let transport = ReqwestService::new(builder().no_proxy().build().unwrap());
+    let transport = ReqwestService::new(builder().build().unwrap());
     let pages = Stack::client("pages").build().unwrap().service(transport);
     let request = Request::post(format!("{url}/old")).body("").unwrap();
     let response = pages.oneshot(request.map(String::from)).await.unwrap();

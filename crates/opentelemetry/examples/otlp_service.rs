@@ -6,6 +6,7 @@
 //!
 //! ```text
 //! export OTEL_SERVICE_NAME=relay OTEL_EXPORTER_OTLP_ENDPOINT=http://127.0.0.1:4318
+//! export NO_PROXY=127.0.0.1   # for the exporter
 //! cargo run -p mainstay-opentelemetry --example otlp_service -- 5000
 //!
 //! git clone https://github.com/w3c/trace-context && cd trace-context/test
@@ -44,7 +45,9 @@ async fn main() -> Result<(), BoxError> {
     tracing_subscriber::registry().with(spans).init();
 
     let peers = Stack::client("peers").opentelemetry().build()?;
-    let peers: Peers = (reqwest::Client::new(), Arc::new(peers));
+    // The validation suite runs on this machine.
+    let client = reqwest::Client::builder().no_proxy().build()?;
+    let peers: Peers = (client, Arc::new(peers));
     let api = Stack::server("api").opentelemetry().build()?;
     let router = Router::new().route("/", post(call_each)).layer(api);
 

@@ -8,6 +8,7 @@ use mainstay::stack::{CallError, ClientStack, Registry, SendWith, Stack};
 use mainstay::{ConfigError, fallback};
 use mainstay_opentelemetry::WithOpenTelemetry as _;
 use reqwest::{Client, Response, header};
+use tower::BoxError;
 
 #[derive(Clone)]
 pub(crate) struct ProviderUrls {
@@ -15,6 +16,8 @@ pub(crate) struct ProviderUrls {
     pub(crate) services: String,
     /// The endpoints of one payment provider. Each has `/charges`.
     pub(crate) payments: Vec<String>,
+    /// True if the providers run on this machine, where a proxy cannot reach them.
+    pub(crate) are_local: bool,
 }
 
 pub(crate) struct Clients {
@@ -25,8 +28,12 @@ pub(crate) struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn new(urls: &ProviderUrls, registry: &Registry) -> Result<Self, ConfigError> {
-        let client = Client::new();
+    pub(crate) fn new(urls: &ProviderUrls, registry: &Registry) -> Result<Self, BoxError> {
+        let client = if urls.are_local {
+            Client::builder().no_proxy().build()?
+        } else {
+            Client::new()
+        };
         Ok(Self {
             catalogue: Provider {
                 client: client.clone(),

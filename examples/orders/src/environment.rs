@@ -31,6 +31,7 @@ impl Environment {
             (Some(services), Some(payments)) => Some(ProviderUrls {
                 services,
                 payments: payments.split(',').map(str::to_owned).collect(),
+                are_local: false,
             }),
             (None, None) => None,
             _ => return Err("set both SERVICES_URL and PAYMENT_URLS, or neither".into()),

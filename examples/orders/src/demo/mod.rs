@@ -37,6 +37,7 @@ pub(crate) async fn with_simulated_providers(
     let urls = ProviderUrls {
         services: format!("http://{first}"),
         payments: vec![format!("http://{first}"), format!("http://{second}")],
+        are_local: true,
     };
     let mut service = Service::new(environment, &urls, telemetry)?;
     service.welcome = Some(Box::new(move |addresses| welcome(addresses, first)));
