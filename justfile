@@ -6,7 +6,7 @@ default:
 quick module="":
     .ci/run quick {{ module }}
 
-# The checks of every change; or `all`, or single steps by name. CONTRIBUTING.md lists them.
+# The checks of every change; or `all`, or single steps by name. .ci/README.md lists them.
 ci *steps:
     .ci/run {{ steps }}
 

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """Checks that the public API of the released commits still exists: items, bounds, trait impls and auto traits.
 
-    api.py                   compiles the uses of each released commit against the present crates
-    api.py write <commit>    records the uses of a new released commit
+    api.py                    compiles the uses of each release against the present crates
+    api.py write <version>    records the uses of a new release
 
-released/<commit>.api.gz is a Rust program that `api_uses.py` wrote from rustdoc's JSON. It has only lines that compile
-against that commit, and that no earlier commit has. A line that no longer compiles is a break. released/api.txt
+released/<version>.api.gz is a Rust program that `api_uses.py` wrote from rustdoc's JSON. It has only lines that compile
+against that release, and no earlier release has them. A line that no longer compiles is a break. released/api.txt
 lists the breaks that were released and cannot be undone.
 """
 
@@ -21,7 +21,7 @@ import tempfile
 from pathlib import Path
 
 from api_uses import Crate, uses
-from released import COMMITS, ROOT, TARGET, git, read_changed
+from released import COMMITS, ROOT, TARGET, VERSIONS, git, read_changed
 
 # The metadata of each library, by its name and the compatible part of its version.
 Libraries = dict[tuple[str, str], str]
@@ -66,9 +66,9 @@ def all_errors(lines: list[str], externs: Libraries) -> dict[str, str]:
     return found
 
 
-def read(commit: str) -> tuple[list[tuple[str, str]], list[str]]:
-    """Returns the libraries and the lines of a commit."""
-    first, *lines = gzip.decompress((ROOT / f".ci/released/{commit}.api.gz").read_bytes()).decode().splitlines()
+def read(release: str) -> tuple[list[tuple[str, str]], list[str]]:
+    """Returns the libraries and the lines of a release."""
+    first, *lines = gzip.decompress((ROOT / f".ci/released/{release}.api.gz").read_bytes()).decode().splitlines()
     return re.findall(r"(\w+)@(\S+)", first), lines
 
 
@@ -91,7 +91,7 @@ def public_paths(files: list[Path], externs: Libraries) -> dict[tuple[str, ...],
     return {item: path for item, paths in tries.items() for path in reversed(paths) if f"use {path} as _;" not in wrong}
 
 
-def record(commit: str, files: list[Path], built: Libraries) -> None:
+def record(release: str, files: list[Path], built: Libraries) -> None:
     crates = [json.loads(file.read_text(encoding="utf-8"))["external_crates"].values() for file in files]
     linked = {Path(each["path"]).name for each in itertools.chain(*crates)}
     own = {file.stem for file in files}
@@ -100,21 +100,21 @@ def record(commit: str, files: list[Path], built: Libraries) -> None:
     externs = dict({key[0]: (key, file) for key, file in sorted(choices.items())}.values())
     paths = public_paths(files, externs)
     lines = set().union(*(uses(Crate(file, paths.get)) for file in files))
-    lines.difference_update(*(read(earlier)[1] for earlier in COMMITS[: COMMITS.index(commit)]))
+    lines.difference_update(*(read(earlier)[1] for earlier in VERSIONS[: VERSIONS.index(release)]))
     wrong = all_errors(sorted(lines), externs)
     text = "\n".join(sorted(lines - wrong.keys()))
     named = set(re.findall(r"(?<![:\w])(\w+)::", text))
     first = " ".join(f"{name}@{version}" for name, version in externs if name in named)
-    (ROOT / f".ci/released/{commit}.api.gz").write_bytes(gzip.compress(f"// {first}\n{text}\n".encode(), mtime=0))
+    (ROOT / f".ci/released/{release}.api.gz").write_bytes(gzip.compress(f"// {first}\n{text}\n".encode(), mtime=0))
     print(*(f"left out: {line}\n    {message}" for line, message in wrong.items()), sep="\n")
-    print(f"{len(lines) - len(wrong)} new uses of {commit}; {len(wrong)} others do not compile against it")
+    print(f"{len(lines) - len(wrong)} new uses of {release}; {len(wrong)} others do not compile against it")
 
 
-def write(commit: str) -> None:
-    copy = TARGET / "released" / f"api-{commit}"
+def write(release: str) -> None:
+    copy = TARGET / "released" / f"api-{release}"
     shutil.rmtree(copy, ignore_errors=True)
     copy.mkdir(parents=True)
-    subprocess.run(["tar", "xm"], cwd=copy, input=git("archive", commit), check=True)
+    subprocess.run(["tar", "xm"], cwd=copy, input=git("archive", COMMITS[release]), check=True)
     # Cargo tells the builds of the copy and of the original apart only if they differ in a setting.
     apart = "--config=profile.dev.package.mainstay.codegen-units=2"
     # The JSON is not stable yet.
@@ -123,7 +123,7 @@ def write(commit: str) -> None:
     cargo(copy, "doc", "--no-deps", apart, RUSTDOCFLAGS=flags)
     built = libraries(copy, apart)
     names = [name for name, _ in built if re.fullmatch(r"mainstay(_(?!store_).*)?", name)]
-    record(commit, [TARGET / "doc" / f"{name}.json" for name in sorted(names)], built)
+    record(release, [TARGET / "doc" / f"{name}.json" for name in sorted(names)], built)
 
 
 def check() -> None:
@@ -132,7 +132,7 @@ def check() -> None:
     lines: list[str] = []
     wrong: dict[str, str] = {}
     # Each commit is compiled alone, because the same name can mean another version of a driver.
-    for needed, own in map(read, COMMITS):
+    for needed, own in map(read, VERSIONS):
         if gone := sorted(set(needed) - built.keys()):
             sys.exit(f"released programs use these crates, which are no longer built: {gone}")
         lines += own
@@ -150,7 +150,7 @@ if __name__ == "__main__":
     match sys.argv[1:]:
         case []:
             check()
-        case ["write", commit] if commit in COMMITS:
-            write(commit)
+        case ["write", release] if release in VERSIONS:
+            write(release)
         case _:
             sys.exit(__doc__)

@@ -6,6 +6,7 @@
 #     rustup target add aarch64-unknown-linux-gnu
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source .ci/exact.sh
 
 export CC_aarch64_unknown_linux_gnu=aarch64-linux-gnu-gcc
 export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc

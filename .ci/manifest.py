@@ -25,7 +25,7 @@ REQUIRED = {
 }
 FIGURES = "docs/measurements/figures/"
 # Pages may link to these, though they are not in the package. `tests/lints` checks that the targets exist.
-ELSEWHERE = (FIGURES, "crates/", "stores/", "examples", "tests/README.md")
+ELSEWHERE = (FIGURES, "crates/", "stores/", "examples", "tests/README.md", ".ci/README.md")
 # Examples and benches need the dependency of the crate on itself, which publishing removes.
 KEPT_OUT = (FIGURES, ".ci/", ".github/", "tests/", "examples/", "benches/", "justfile", "deny.toml")
 

@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""Tries the examples and public tests of the released commits with the present crates.
+"""Tries the examples and public tests of the releases with the present crates.
 
-    released.py samples          checks that their features and their samples of stored data are kept
-    released.py check [commit]   does the same, and compiles the examples and tests
-    released.py run [commit]     runs the examples of each commit, and the tests of the two newest
+    released.py versions          prints the released versions as JSON, from the table in docs/stability.md
+    released.py samples           checks that their features and their samples of stored data are kept
+    released.py check [version]   does the same, and compiles the examples and tests
+    released.py run [version]     runs the examples, and the tests of the two newest releases; compiles older tests
 
-In place of a commit, `newest` names the last one, and `older` those whose tests are not run.
+In place of a version, `newest` names the last release. Without a version, all releases are checked.
 
 Programs that were written for a released commit must keep working. This script copies the present workspace, and
 replaces its examples and integration tests with those of the commit. The copy has the present manifests, so the
@@ -13,7 +14,7 @@ dependencies are not built again. Two files are changed in one line each: see ME
 
 Integration tests use only the public API, so all of them must pass, except those that read the repository itself
 (NOT_API). If the old result of a test was wrong, or a default has changed, the test is listed in
-released/<commit>.txt with the reason. A listed test must exist and must fail, so that the list stays correct.
+released/<version>.txt with the reason. A listed test must exist and must fail, so that the list stays correct.
 """
 
 import http.client
@@ -29,26 +30,31 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-COMMITS = [
-    "e7b6902",
-    "1717dc2",
-    "fa59e563",
-    "3685f7a6",
-    "07f36969",
-    "544527b9",
-    "76d81a51",
-    "128c2600",
-    "a33ed12d",
-    "402ba40a",
-    "5a24e727",
-    "a881d4d5",
-]
-# Only these commits' tests run. They extend the tests of earlier releases, and each set takes a quarter of an hour.
-WITH_TESTS = COMMITS[-2:]
-GROUPS = {"newest": COMMITS[-1:], "older": COMMITS[:-2]}
-
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
+
+
+def read_commits() -> dict[str, str]:
+    """Returns the commit of each released version, oldest first. Only the present version may lack a commit."""
+    page = (ROOT / "docs/stability.md").read_text(encoding="utf-8")
+    present = tomllib.loads((ROOT / "Cargo.toml").read_text(encoding="utf-8"))["workspace"]["package"]["version"]
+    rows = re.findall(r"^\| (\d+\.\d+\.\d+) \| (?:`([0-9a-f]{7,40})`)?", page, re.MULTILINE)
+    commits = {version: commit for version, commit in rows if commit}
+    logged = re.findall(r"^## \[(.+?)\]", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
+    if [version for version, _ in rows] != logged[::-1]:
+        sys.exit("the table in docs/stability.md must have the versions of CHANGELOG.md, oldest first")
+    if missing := [version for version, commit in rows if not commit and version != present]:
+        sys.exit(f"the table in docs/stability.md lacks the commit of {', '.join(missing)}")
+    known = {"api.txt", *(version + ending for version in commits for ending in (".txt", ".api.gz"))}
+    if unknown := sorted({path.name for path in (ROOT / ".ci/released").iterdir()} - known):
+        sys.exit(f"these files in .ci/released belong to no release in docs/stability.md: {', '.join(unknown)}")
+    return commits
+
+
+COMMITS = read_commits()
+VERSIONS = list(COMMITS)
+# Only these releases' tests run. They extend the tests of earlier releases, and each set takes a quarter of an hour.
+WITH_TESTS = VERSIONS[-2:]
 
 # These come from the released commit, if it has them. Some tests read a page.
 TAKEN = re.compile(
@@ -98,42 +104,43 @@ def git(*arguments: str) -> bytes:
     return subprocess.run(["git", *arguments], cwd=ROOT, stdout=subprocess.PIPE, check=True).stdout
 
 
-def files_of(commit: str) -> list[str]:
+def files_of(version: str) -> list[str]:
     try:
-        return git("ls-tree", "-r", "--name-only", commit).decode().splitlines()
+        return git("ls-tree", "-r", "--name-only", COMMITS[version]).decode().splitlines()
     except subprocess.CalledProcessError:
         sys.exit(
-            f"the released commit {commit} is missing: this step needs a clone with the whole history "
+            f"the commit of {version} is missing: this step needs a clone with the whole history "
             "(`git fetch --unshallow`, or `fetch-depth: 0` in a workflow)"
         )
 
 
-def check_kept(commit: str) -> None:
+def check_kept(version: str) -> None:
     """Fails if a feature or a sample of the commit is gone or was changed."""
-    for name in files_of(commit):
+    commit = COMMITS[version]
+    for name in files_of(version):
         if SAMPLES.match(name):
             if not (ROOT / name).exists() or (ROOT / name).read_bytes() != git("show", f"{commit}:{name}"):
-                sys.exit(f"{name} is a sample of {commit}: restore it, and add a new file for a new format")
+                sys.exit(f"{name} is a sample of {version}: restore it, and add a new file for a new format")
         elif re.fullmatch(r"((stores|crates)/[^/]+/)?Cargo\.toml", name):
             texts = git("show", f"{commit}:{name}").decode(), (ROOT / name).read_text(encoding="utf-8")
             released, present = (set(tomllib.loads(text).get("features", [])) for text in texts)
             if gone := released - present:
-                sys.exit(f"{name} lacks features of {commit}: {', '.join(sorted(gone))}")
+                sys.exit(f"{name} lacks features of {version}: {', '.join(sorted(gone))}")
 
 
-def take_out(commit: str) -> tuple[Path, list[str]]:
+def take_out(version: str) -> tuple[Path, list[str]]:
     """Makes the copy. Returns its folder, and the files that it has from the commit."""
-    copy = TARGET / "released" / commit
+    copy = TARGET / "released" / version
     shutil.rmtree(copy, ignore_errors=True)
-    taken = [name for name in files_of(commit) if TAKEN.match(name) and not NOT_API.match(name)]
+    taken = [name for name in files_of(version) if TAKEN.match(name) and not NOT_API.match(name)]
     for name in git("ls-files", "--cached", "--others", "--exclude-standard").decode().splitlines():
         if (ROOT / name).exists():
             (copy / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(ROOT / name, copy / name)
     remove_targets(copy)
-    subprocess.run(["tar", "x"], cwd=copy, input=git("archive", commit, *taken), check=True)
+    subprocess.run(["tar", "x"], cwd=copy, input=git("archive", COMMITS[version], *taken), check=True)
     move_interop(copy, taken)
-    detach_private_files(commit, copy, taken)
+    detach_private_files(version, copy, taken)
     return copy, taken
 
 
@@ -162,14 +169,14 @@ def move_interop(copy: Path, taken: list[str]) -> None:
             (copy / name).unlink()
 
 
-def detach_private_files(commit: str, copy: Path, taken: list[str]) -> None:
+def detach_private_files(version: str, copy: Path, taken: list[str]) -> None:
     """Gives a released test its own commit's `src`, if it includes a file from there. Such a file is not API."""
     for name in taken:
         if name.startswith("tests/") and name.endswith(".rs"):
             text = (copy / name).read_text(encoding="utf-8")
             if PRIVATE_FILE.search(text):
                 (copy / name).write_text(PRIVATE_FILE.sub(r"\1released/src/", text), encoding="utf-8")
-                archive = git("archive", "--prefix=released/", commit, "src")
+                archive = git("archive", "--prefix=released/", COMMITS[version], "src")
                 subprocess.run(["tar", "x"], cwd=copy, input=archive, check=True)
 
 
@@ -189,12 +196,12 @@ def targets(taken: list[str], package: str, kind: str) -> list[str]:
     return sorted(flags)
 
 
-def cargo(commit: str, copy: Path, *arguments: str) -> list[Program]:
+def cargo(version: str, copy: Path, *arguments: str) -> list[Program]:
     """Builds in the copy. Returns the tests and examples."""
     # Cargo tells the builds of the copy and of the original apart only if they differ in a setting.
     # A build script does not depend on the crate, so its package needs the setting too.
     packages = ["mainstay", "mainstay-grpc-example", "mainstay-recipes"]
-    apart = [f"--config=profile.dev.package.{name}.codegen-units={5 + COMMITS.index(commit)}" for name in packages]
+    apart = [f"--config=profile.dev.package.{name}.codegen-units={5 + VERSIONS.index(version)}" for name in packages]
     command = ["cargo", *arguments, "--locked", *apart, "--message-format=json"]
     # Share the compiled dependencies, but put the programs elsewhere: other steps may be running the present ones.
     folders = {"CARGO_BUILD_BUILD_DIR": str(TARGET), "CARGO_TARGET_DIR": str(TARGET / "released" / "programs")}
@@ -210,7 +217,7 @@ def cargo(commit: str, copy: Path, *arguments: str) -> list[Program]:
             name = line["target"]["name"] if folder == copy else f"{folder.name}/{line['target']['name']}"
             programs.append(Program(name, line["executable"], folder, line["target"]["kind"] == ["example"]))
     if built.returncode:
-        sys.exit(f"the examples and tests of {commit} do not compile against the present crates")
+        sys.exit(f"the examples and tests of {version} do not compile against the present crates")
     return programs
 
 
@@ -277,27 +284,27 @@ def read_changed(path: Path) -> dict[str, str]:
     return dict(rows)
 
 
-def check(commit: str) -> None:
-    copy, taken = take_out(commit)
+def check(version: str) -> None:
+    copy, taken = take_out(version)
     flags = targets(taken, r"(?:(?:stores|crates)/\w+/)?", "test|example")
     # The programs in stores/examples include files of examples/, so both must be of one commit.
     bins = ["--bins"] if any(name.startswith("stores/examples/") for name in taken) else []
-    cargo(commit, copy, "check", "--workspace", *NEWER_PACKAGES, "--all-features", *bins, *flags)
-    print(f"{len(flags)} test binaries and examples of {commit} compile")
+    cargo(version, copy, "check", "--workspace", *NEWER_PACKAGES, "--all-features", *bins, *flags)
+    print(f"{len(flags)} test binaries and examples of {version} compile")
 
 
-def run_all(commit: str) -> list[str]:
+def run_all(version: str) -> list[str]:
     """Returns the faults."""
-    listed = f".ci/released/{commit}.txt"
-    changed = read_changed(ROOT / listed)
-    copy, taken = take_out(commit)
+    listed = f".ci/released/{version}.txt"
+    changed = read_changed(ROOT / listed) if (ROOT / listed).exists() else {}
+    copy, taken = take_out(version)
     mend(copy)
-    programs = cargo(commit, copy, "build", *targets(taken, "", "example"))
-    if commit in WITH_TESTS:
-        programs += cargo(commit, copy, "test", "--no-run", *targets(taken, "", "test"))
+    programs = cargo(version, copy, "build", *targets(taken, "", "example"))
+    if version in WITH_TESTS:
+        programs += cargo(version, copy, "test", "--no-run", *targets(taken, "", "test"))
         stores = targets(taken, r"(?:stores|crates)/\w+/", "test")
         others = ["--workspace", "--exclude=mainstay", *NEWER_PACKAGES, "--all-features"]
-        programs += cargo(commit, copy, "test", "--no-run", *others, *stores)
+        programs += cargo(version, copy, "test", "--no-run", *others, *stores)
     examples = [program for program in programs if program.is_example and program.name not in ENDLESS]
     passes: dict[str, bool] = {}
     # The examples mostly wait, so they run beside the tests.
@@ -307,9 +314,9 @@ def run_all(commit: str) -> list[str]:
             passes |= run_tests(program, changed)
         for result in results:
             passes |= result
-    print(f"{len(passes)} tests and examples of {commit}, {len(changed)} of them fail on purpose")
+    print(f"{len(passes)} tests and examples of {version}, {len(changed)} of them fail on purpose")
 
-    faults = [f"{name} fails" for name, passed in passes.items() if not passed and name not in changed]
+    faults = [f"{name} of {version} fails" for name, passed in passes.items() if not passed and name not in changed]
     if faults:
         faults.append(f"fix the crate, or list the test in {listed} if its old result was wrong")
     for name in changed:
@@ -320,18 +327,27 @@ def run_all(commit: str) -> list[str]:
 
 
 def main() -> None:
-    match [word for argument in sys.argv[1:] for word in GROUPS.get(argument, [argument])]:
+    match [VERSIONS[-1] if word == "newest" else word for word in sys.argv[1:]]:
+        case ["versions"]:
+            print(json.dumps(VERSIONS))
         case ["samples"]:
-            for commit in COMMITS:
-                check_kept(commit)
-        case ["check", *chosen] if set(chosen) <= set(COMMITS):
-            for commit in COMMITS:
-                check_kept(commit)
-            for commit in chosen or COMMITS:
-                check(commit)
-        case ["run", *chosen] if set(chosen) <= set(COMMITS):
-            if faults := [fault for commit in chosen or COMMITS for fault in run_all(commit)]:
+            for version in VERSIONS:
+                check_kept(version)
+        case ["check" | "run", *chosen] if unknown := sorted(set(chosen) - set(VERSIONS)):
+            sys.exit(f"there is no release {', '.join(unknown)}; choose from: {' '.join(VERSIONS)}")
+        case ["check", *chosen]:
+            for version in VERSIONS:
+                check_kept(version)
+            for version in chosen or VERSIONS:
+                check(version)
+        case ["run", *chosen]:
+            for version in chosen or VERSIONS:
+                check_kept(version)
+            if faults := [fault for version in chosen or VERSIONS for fault in run_all(version)]:
                 sys.exit("\n".join(faults))
+            for version in chosen or VERSIONS:
+                if version not in WITH_TESTS:
+                    check(version)
         case _:
             sys.exit(__doc__)
 

@@ -1,4 +1,4 @@
-# The steps of .ci/run. CONTRIBUTING.md says when each one passes.
+# The steps of .ci/run. README.md in this folder says when each one passes.
 #
 # Cargo builds a dependency again for each set of its features. So the steps select only three sets of packages:
 # the crate as `cargo test` builds it, the other members, and the whole workspace for checks that generate no code.
@@ -39,9 +39,23 @@ quoted() {
     python3 .ci/quoted.py "$1" "$scratch/$1.output"
 }
 
+# suites_of <module>: prints each suite that has the module in its own name, or in the name of one of its files.
+suites_of() {
+    local path name
+    for path in tests/*/main.rs tests/*.rs; do
+        path=${path%/main.rs}
+        name=$(basename "$path" .rs)
+        # `quick` always runs these two.
+        case $name in contract | lints) continue ;; esac
+        if find "$path" -printf '_%f_\n' | tr . _ | grep -F "_$1_" >/dev/null; then
+            echo "$name"
+        fi
+    done
+}
+
 # Every command here shares its build with `cargo test`.
 step_quick() {
-    local file name tests=()
+    local name tests=()
     part clippy
     if [ -n "$module" ] && [ -d "stores/$module" ]; then
         cargo clippy --locked --manifest-path "stores/$module/Cargo.toml" --all-features --all-targets -- -D warnings
@@ -54,13 +68,8 @@ step_quick() {
             echo "there is no module $module in src/ or stores/"
             return 2
         }
-        # The module's own binary, or else the binary that has a file of its name.
-        for file in "tests/$module/main.rs" tests/*/"$module.rs"; do
-            name=$(basename "$(dirname "$file")")
-            if [ -f "$file" ] && [ -f "tests/$name/main.rs" ]; then
-                tests=(--test "$name")
-                break
-            fi
+        for name in $(suites_of "$module"); do
+            tests+=(--test "$name")
         done
     fi
     cargo clippy --locked --lib "${tests[@]}" -- -D warnings
@@ -86,9 +95,20 @@ step_manifest() {
     cargo package --list --locked --allow-dirty >"$scratch/package.txt"
     python3 .ci/manifest.py "$scratch/metadata.json" "$scratch/package.txt"
     check_step_lists
+    check_compiler_version
 }
 
-# Fails if a step is in no workflow, or not in CONTRIBUTING.md.
+# Fails if CONTRIBUTING.md does not name CI's compiler.
+check_compiler_version() {
+    local sentence
+    sentence="CI's compiler is Rust $(<.ci/rust-version)."
+    grep -qF "$sentence" CONTRIBUTING.md || {
+        echo "CONTRIBUTING.md must have the sentence: $sentence"
+        return 1
+    }
+}
+
+# Fails if a step is in no workflow, or not in .ci/README.md.
 check_step_lists() {
     local step status=0
     for step in $(compgen -A function step_ | cut -c 6-); do
@@ -98,8 +118,8 @@ check_step_lists() {
             echo "no job in .github/workflows runs the step $step"
             status=1
         }
-        grep -qE "^\|[^|]*\`$step\`" CONTRIBUTING.md || {
-            echo "the table in CONTRIBUTING.md lacks the step $step"
+        grep -qE "^\|[^|]*\`$step\`" .ci/README.md || {
+            echo "the tables in .ci/README.md lack the step $step"
             status=1
         }
     done
@@ -124,6 +144,32 @@ step_clippy() {
     part clippy
     need_protoc
     CARGO_INCREMENTAL=0 cargo clippy "${whole[@]}" --all-targets -- -D warnings
+}
+
+step_msrv() {
+    check_minimums main
+}
+
+step_msrv-others() {
+    need_protoc
+    check_minimums others
+}
+
+# check_minimums <main or others>: runs the builds that msrv.py prints, also after one has failed. Each compiler has its
+# own target folder, so no other step waits for cargo's lock.
+check_minimums() {
+    local version flags failed=()
+    python3 .ci/msrv.py "$1" >"$scratch/msrv-$1.txt"
+    while read -r -u 3 version flags; do
+        echo "--- Rust $version: cargo check $flags"
+        # shellcheck disable=SC2086 # $flags has several words
+        (use_rust "$version" && CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/msrv/$version \
+            cargo check --quiet --locked --keep-going $flags) || failed+=("Rust $version: cargo check $flags")
+    done 3<"$scratch/msrv-$1.txt"
+    [ "${#failed[@]}" -eq 0 ] || {
+        printf 'failed with %s\n' "${failed[@]}"
+        return 1
+    }
 }
 
 # Builds the tests of the step `test`. It is a separate step, so that it can run at a low priority.
@@ -228,20 +274,37 @@ step_api() {
 # The lock file pins old versions, but users get the newest. Some tests check our assumptions about private details of
 # reqwest, hyper and the stores' drivers. Almost no dependency is shared with the other steps, so it has its own target folder.
 step_newest-dependencies() {
-    local copy=$target/newest/source
-    # These errors quote the dependencies.
-    local compiler_errors=(--skip=incorrect_stack_has_helpful_compiler_error)
     # A plain `ClusterConnection` recovers only up to redis 1.8.5, as the README of that store says.
     local plain_cluster=(--skip=cluster_recovers_from_each_fault --skip=cluster_follows_the_failover_of_a_silent_primary)
+    local compiler_errors=incorrect_stack_has_helpful_compiler_error
+    enter_newest_copy
+    cargo update
+    tested cargo test --quiet --no-fail-fast --lib --tests -- --skip="$compiler_errors"
+    # The snapshots quote the dependencies, so only our own hints are checked.
+    tested env --unset=MAINSTAY_EXACT cargo test --quiet --test compile_fail -- "$compiler_errors"
+    test_newest_sdks
+    test_others --quiet --no-fail-fast -- "${skip_timed[@]}" "${plain_cluster[@]}"
+}
+
+# Changes to a copy of the repository, whose lock files may be updated.
+enter_newest_copy() {
+    local copy=$target/newest/source
     need git git ca-certificates
     rm -rf "$copy"
     mkdir -p "$copy"
     git ls-files --cached --others --exclude-standard | tar c --files-from - --ignore-failed-read | tar x -C "$copy"
-    export CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/newest/target
+    export CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/newest/target CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=allow
     cd "$copy" || return
-    CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=allow cargo update
-    tested cargo test --quiet --no-fail-fast --lib --tests -- "${compiler_errors[@]}"
-    test_others --quiet --no-fail-fast -- "${skip_timed[@]}" "${plain_cluster[@]}"
+}
+
+# `src/guess` relies on a type name of octocrab. The crate does not depend on octocrab, so users may have any version.
+# `cargo update` alone would stay within the version of the manifest.
+test_newest_sdks() {
+    local manifest=--manifest-path=tests/sdks/Cargo.toml
+    cargo remove "$manifest" octocrab
+    cargo add "$manifest" --no-default-features octocrab
+    cargo update "$manifest"
+    tested cargo test --quiet --no-fail-fast "$manifest"
 }
 
 step_shared-dependencies() {
@@ -560,10 +623,10 @@ step_mutants() {
     MAINSTAY_THOROUGH=1 python3 .ci/mutants.py
 }
 
+# MAINSTAY_RELEASE chooses one release, such as 0.1.12.
 step_released-tests() {
     need git git ca-certificates
     need_protoc
     need_servers
-    python3 .ci/released.py run
-    python3 .ci/released.py check older
+    python3 .ci/released.py run ${MAINSTAY_RELEASE:+"$MAINSTAY_RELEASE"}
 }

@@ -5,6 +5,7 @@
 #     rustup target add x86_64-pc-windows-gnu
 set -euo pipefail
 cd "$(dirname "$0")/.."
+source .ci/exact.sh
 
 export WINEPREFIX=${CARGO_TARGET_DIR:-$PWD/target}/wine WINEDEBUG=-all
 export CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUNNER=/usr/lib/wine/wine64

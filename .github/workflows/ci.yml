@@ -62,6 +62,23 @@ jobs:
         with:
           cache: other-systems
       - run: cargo test --locked --no-fail-fast
+        env:
+          MAINSTAY_EXACT: "1"
+
+  # The same command with a user's toolchain. With `rust-src`, compiler errors also quote the standard library.
+  latest-stable:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+        with:
+          rust: stable
+          components: rust-src
+          cache: latest-stable
+      - run: cargo test --locked --no-fail-fast
 
   stores:
     runs-on: ubuntu-24.04
@@ -111,15 +128,8 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/setup
         with:
-          rust: "1.85"
           cache: msrv
-      - run: sudo apt-get update && sudo apt-get install -y protobuf-compiler libprotobuf-dev
-      - run: cargo +1.85 check --locked --lib --all-features -p mainstay --package=mainstay-{etcd,opentelemetry,replication,saga}
-      - run: cargo +1.85 check --locked --lib -p mainstay-postgres --features saga,replication,sqlx,deadpool-postgres-0_15
-      - run: rustup toolchain install 1.88 1.94 1.95 --profile minimal
-      - run: cargo +1.88 check --locked --lib --all-features -p mainstay-redis
-      - run: cargo +1.94 check --locked --lib --all-features -p mainstay-postgres
-      - run: cargo +1.95 check --locked --lib --manifest-path stores/kubernetes/Cargo.toml --features k8s-openapi/earliest
+      - run: .ci/run msrv
 
   deny:
     runs-on: ubuntu-24.04
@@ -139,7 +149,7 @@ jobs:
   # The one check that a branch has to wait for, whatever jobs there are.
   required:
     if: always()
-    needs: [lint, test, other-systems, stores, examples, compatibility, msrv, deny]
+    needs: [lint, test, other-systems, latest-stable, stores, examples, compatibility, msrv, deny]
     runs-on: ubuntu-24.04
     steps:
       - name: Every job succeeded

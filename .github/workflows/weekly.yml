@@ -32,6 +32,7 @@ jobs:
           - fuzz
           - kubernetes
           - linearizability
+          - msrv-others
           - mutants
           - newest-dependencies
           - packages
@@ -41,7 +42,6 @@ jobs:
           - quoted-figures
           - real-time
           - released
-          - released-tests
           - sdks
           - frameworks
           - seeds
@@ -55,7 +55,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          # The steps `released` and `released-tests` read earlier commits.
+          # The step `released` reads earlier commits.
           fetch-depth: 0
       # GitHub removes a cache after a week, so these jobs start from the one that `ci` keeps.
       - uses: ./.github/actions/setup
@@ -74,3 +74,42 @@ jobs:
         with:
           name: fuzz-artifacts
           path: fuzz/artifacts
+
+  # Reads the releases from the table in docs/stability.md.
+  releases:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      versions: ${{ steps.table.outputs.versions }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: table
+        run: |
+          versions=$(python3 .ci/released.py versions)
+          echo "versions=$versions" >>"$GITHUB_OUTPUT"
+
+  # One job for each release, because all releases together come close to the time limit.
+  # To repeat one: `MAINSTAY_RELEASE=<version> .ci/run released-tests`.
+  released-tests:
+    name: released-tests ${{ matrix.version }}
+    needs: releases
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        version: ${{ fromJSON(needs.releases.outputs.versions) }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+          fetch-depth: 0
+      - uses: ./.github/actions/setup
+        with:
+          cache: examples
+          save: "false"
+      - run: .ci/run released-tests
+        env:
+          MAINSTAY_RELEASE: ${{ matrix.version }}

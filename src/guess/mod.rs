@@ -1,7 +1,8 @@
 //! All code that relies on undocumented details of other crates. Each such assumption is a *guess*.
 //!
 //! Any release of such a crate can make a guess wrong. So each guess has a test against the real
-//! crate, and `.ci/run newest-dependencies` runs these tests with the newest versions.
+//! crate, and `.ci/run newest-dependencies` runs these tests with the newest versions. That
+//! includes `tests/sdks`, with the newest octocrab.
 //!
 //! The table shows the result of a guess that no longer matches. The rows in **bold** can also fail
 //! to the unsafe side:

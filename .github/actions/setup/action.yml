@@ -3,8 +3,11 @@ description: Installs a toolchain, and restores the compiled dependencies of the
 
 inputs:
   rust:
-    description: The version. The texts of the compile-fail tests are those of the default.
-    default: "1.95.0"
+    description: The version. Without it, CI's compiler is installed, which .ci/rust-version names.
+    default: ""
+  components:
+    description: The components of rustup, separated by commas.
+    default: clippy,rustfmt
   cache:
     description: The name of the cache. Jobs that build the same dependencies may share one.
     required: true
@@ -18,8 +21,10 @@ runs:
     - shell: bash
       env:
         RUST: ${{ inputs.rust }}
+        COMPONENTS: ${{ inputs.components }}
       run: |
-        rustup toolchain install "$RUST" --profile minimal --component clippy,rustfmt
+        RUST=${RUST:-$(<.ci/rust-version)}
+        rustup toolchain install "$RUST" --profile minimal --component "$COMPONENTS"
         rustup default "$RUST"
     - uses: Swatinem/rust-cache@v2
       with:
