@@ -30,6 +30,7 @@ async fn main() -> Result<(), BoxError> {
     };
     // Rejections are logged at level debug, with the id of the request's trace.
     tracing_subscriber::fmt()
+        .log_internal_errors(false)
         .with_max_level(tracing::Level::DEBUG)
         .init();
 

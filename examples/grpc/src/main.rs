@@ -19,6 +19,7 @@ use tower::BoxError;
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     tracing_subscriber::fmt()
+        .log_internal_errors(false)
         .with_writer(std::io::stderr)
         .init();
     match env::args().nth(1).as_deref() {

@@ -32,7 +32,9 @@ impl Telemetry {
             SdkTracerProvider::builder().build()
         };
         // Each has its own filter, so that a quieter log takes no spans out of the traces.
-        let logs = tracing_subscriber::fmt::layer().with_filter(environment.log_levels.clone());
+        let logs = tracing_subscriber::fmt::layer()
+            .log_internal_errors(false)
+            .with_filter(environment.log_levels.clone());
         let spans = tracing_opentelemetry::layer()
             .with_tracer(traces.tracer("orders"))
             .with_filter(LevelFilter::INFO);

@@ -14,7 +14,8 @@ async fn send_invoices(term: Term) {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    tracing_subscriber::fmt().init(); // shows why no pod leads, such as a missing Role
+    // The log shows why no pod leads, such as a missing Role.
+    tracing_subscriber::fmt().log_internal_errors(false).init();
     // In a pod, this uses the pod's service account and namespace.
     let mut config = Config::infer().await?;
     config.default_retry = false; // the election has its own retries
