@@ -1,34 +1,45 @@
 //! Tests the compiler errors for stacks that are built incorrectly.
 //!
-//! `docs/troubleshooting.md` quotes these messages. After a change of their text, run this test
-//! with `MAINSTAY_OVERWRITE=1` and review the difference.
+//! Each wrong program is one function of a file in `tests/compile_fail`. Two generated files stand
+//! beside that file:
+//!
+//! | File | Contents | Checked |
+//! |---|---|---|
+//! | `.hints` | the functions that must fail, and the hints of `src/` that each must show | on every compiler |
+//! | `.stderr` | the whole errors, which `docs/troubleshooting.md` quotes | with `MAINSTAY_EXACT=1` |
+//!
+//! To write both, run this test with `MAINSTAY_OVERWRITE=1` on the compiler that CI pins. Then
+//! review the difference.
 //!
 //! The test calls rustc with the libraries that `cargo test` has built. trybuild would build all of
 //! them again.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::{env, fs};
 
-use serde_json::Value;
+use crate::rustc::{CompileError, Libraries};
 
 #[path = "support/cargo.rs"]
 mod cargo;
+#[path = "support/compiler.rs"]
+pub mod compiler;
+#[path = "compile_fail/harness/hints.rs"]
+mod hints;
+#[path = "compile_fail/harness/rustc.rs"]
+mod rustc;
 
-/// The crates that the programs may use.
-const CRATES: [&str; 10] = [
-    "anyhow",
-    "axum",
-    "mainstay",
-    "reqwest",
-    "reqwest_middleware",
-    "tokio",
-    "tonic",
-    "tonic_health",
-    "tower",
-    "tower_http",
+/// Correct programs that only a limit of rustc rejects. A later compiler may accept them.
+const LIMITS_OF_RUSTC: [&str; 2] = [
+    // It compiles once `Infallible` is an alias of `!`.
+    "endless_closure",
+    // It compiles once rustc keeps the lifetimes inside of a future.
+    "spawned_oneshot",
 ];
+
+/// Hints that older compilers do not show: the function, the start of the hint, and the first minor
+/// version of Rust that is known to show it.
+const NEWER_HINTS: [(&str, &str, u32); 0] = [];
 
 /// Returns the files of `tests/compile_fail` with an extension.
 fn files(extension: &str) -> Vec<PathBuf> {
@@ -38,68 +49,93 @@ fn files(extension: &str) -> Vec<PathBuf> {
     paths.collect()
 }
 
-/// Returns the library of each crate. Only cargo knows which of the files in `deps` is current.
-fn libraries() -> BTreeMap<String, PathBuf> {
-    let library = |message: &Value| {
-        let name = message["target"]["name"].as_str()?;
-        let file = message["filenames"][0].as_str()?;
-        let features = message["features"].as_array()?;
-        // reqwest has a tower-http of its own, without this feature.
-        let is_of_reqwest = name == "tower_http" && !features.contains(&"trace".into());
-        let is_wanted = CRATES.contains(&name) && !is_of_reqwest;
-        is_wanted.then(|| (name.to_owned(), file.into()))
-    };
-    let messages = cargo::messages(&["test", "--no-run", "--test=compile_fail"]);
-    messages.iter().filter_map(library).collect()
+/// Returns the functions that compile although they must fail, and the hints that are missing.
+fn missing_hints(program: &Path, errors: &[CompileError], minor_version: u32) -> Vec<String> {
+    let recorded = fs::read_to_string(program.with_extension("hints")).unwrap_or_default();
+    if recorded.is_empty() {
+        return vec![format!("{} has no recorded errors", program.display())];
+    }
+    let shown = by_function(errors);
+    let mut faults = Vec::new();
+    for (function, hints) in hints::parse(&recorded) {
+        let place = format!("`{function}` in {}", program.display());
+        let Some(text) = shown.get(function) else {
+            if !LIMITS_OF_RUSTC.contains(&function) {
+                faults.push(format!("{place} compiles"));
+            }
+            continue;
+        };
+        let is_too_new = |hint: &str| {
+            NEWER_HINTS.iter().any(|&(name, start, since)| {
+                name == function && hint.starts_with(start) && minor_version < since
+            })
+        };
+        let is_missing = |hint: &&str| !hints::is_shown(hint, text) && !is_too_new(hint);
+        let missing: Vec<_> = hints.into_iter().filter(is_missing).collect();
+        if !missing.is_empty() {
+            let missing = missing.join("\n");
+            faults.push(format!("{place} lacks:\n{missing}\n\nIt shows:\n{text}"));
+        }
+    }
+    faults
 }
 
-fn errors(program: &Path, libraries: &BTreeMap<String, PathBuf>) -> String {
-    let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or("rustc".into()));
-    // With `--verbose`, long types are not shortened.
-    rustc.args(["--edition=2024", "--emit=metadata", "--verbose"]);
-    rustc.args(["--out-dir", env!("CARGO_TARGET_TMPDIR")]);
-    rustc.args(["--diagnostic-width=1000", "-Awarnings"]);
-    rustc.arg("-L").arg(libraries["tokio"].parent().unwrap());
-    for (name, file) in libraries {
-        rustc.arg(format!("--extern={name}={}", file.display()));
+/// Returns the text of all errors in each function.
+fn by_function(errors: &[CompileError]) -> BTreeMap<&str, String> {
+    let mut texts = BTreeMap::<_, String>::new();
+    for error in errors {
+        let text = texts.entry(error.function.as_str()).or_default();
+        text.push_str(&error.text);
     }
-    // The names of closures contain this path.
-    rustc.arg(program.to_str().unwrap().replace('\\', "/"));
-    let compiled = rustc.output().unwrap();
-    assert!(!compiled.status.success(), "{} compiles", program.display());
-    let errors = String::from_utf8(compiled.stderr).unwrap();
-    let lines = errors.lines();
-    let lines = lines.take_while(|line| !line.starts_with("error: aborting"));
-    lines.map(|line| portable(line) + "\n").collect()
+    texts
 }
 
-/// Removes line numbers and folders, which change for other reasons than the message.
-fn portable(line: &str) -> String {
-    let text = line.trim_start_matches(|letter: char| letter == ' ' || letter.is_ascii_digit());
-    if text.starts_with("--> ") || text.starts_with("::: ") {
-        let place = text.rsplit(['/', '\\']).next().unwrap();
-        format!("  --> {}", place.split(':').next().unwrap())
-    } else if text.starts_with(['|', '=']) {
-        format!("   {text}")
-    } else {
-        line.trim_start().to_owned()
+/// Returns the path and the current text of both generated files of a program.
+fn generate(program: &Path, errors: &[CompileError], ours: &hints::Ours) -> [(PathBuf, String); 2] {
+    assert!(!errors.is_empty(), "{} compiles", program.display());
+    // If a function had two mistakes, one of them could begin to compile unnoticed.
+    let mut lines = BTreeMap::new();
+    for CompileError { function, line, .. } in errors {
+        let first = *lines.entry(function).or_insert(line);
+        assert_eq!(first, line, "`{function}` has two wrong lines; split it");
     }
+    let whole = errors.iter().map(|error| error.text.as_str()).collect();
+    let hints = ours.record(&by_function(errors));
+    [
+        (program.with_extension("stderr"), whole),
+        (program.with_extension("hints"), hints),
+    ]
 }
 
 #[test]
 fn incorrect_stack_has_helpful_compiler_error() {
-    let libraries = libraries();
+    let overwrites = env::var_os("MAINSTAY_OVERWRITE").is_some();
+    let ours = (overwrites || compiler::is_exact()).then(hints::Ours::read);
+    let (libraries, minor_version) = (Libraries::build(), rustc::minor_version());
     let programs = files("rs");
     assert!(!programs.is_empty());
+    let mut faults = Vec::new();
     for program in programs {
-        let errors = errors(&program, &libraries);
-        let path = program.with_extension("stderr");
-        if env::var_os("MAINSTAY_OVERWRITE").is_some() {
-            fs::write(&path, &errors).unwrap();
+        let errors = libraries.compile(&program);
+        let generated = ours
+            .iter()
+            .flat_map(|ours| generate(&program, &errors, ours));
+        for (path, text) in generated {
+            if overwrites {
+                fs::write(&path, &text).unwrap();
+            }
+            if !fs::read_to_string(&path).is_ok_and(|recorded| recorded == text) {
+                faults.push(format!("{} is now:\n{text}", path.display()));
+            }
         }
-        let is_same = fs::read_to_string(&path).is_ok_and(|expected| expected == errors);
-        assert!(is_same, "{} is now:\n{errors}", path.display());
+        faults.extend(missing_hints(&program, &errors, minor_version));
     }
+    assert!(
+        faults.is_empty(),
+        "{}\nIf the change is intended, run `MAINSTAY_OVERWRITE=1 cargo test --test compile_fail` \
+         on the compiler that CI pins.",
+        faults.join("\n")
+    );
 }
 
 #[test]

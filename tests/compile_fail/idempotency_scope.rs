@@ -5,17 +5,29 @@ use mainstay::idempotency::{
 };
 use tower::{BoxError, Layer, ServiceBuilder};
 
-fn main() {
-    let keys = ByMessageId::new(|id: &u32| Some(id.to_be_bytes()));
+type MessageId = fn(&u32) -> Option<[u8; 4]>;
+
+fn once() -> IdempotencyLayer<ByMessageId<MessageId>, DoneOnly, MemoryStore> {
+    let keys = ByMessageId::<MessageId>::new(|id: &u32| Some(id.to_be_bytes()));
     let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
     let config = IdempotencyConfig::default();
-    let once = IdempotencyLayer::new("charges", config, keys, DoneOnly::new(), store).unwrap();
-    let inner = tower::service_fn(|_: u32| async { Ok::<_, BoxError>(()) });
-    let _ = once.layer(inner.clone());
-    let _ = ServiceBuilder::new().layer(once.clone()).service(inner);
-    layered(once);
+    IdempotencyLayer::new("charges", config, keys, DoneOnly::new(), store).unwrap()
 }
 
-/// A function that takes a layer.
-fn layered(_: impl Layer<()>) {
+fn layered(_: impl Layer<()>) {}
+
+fn method_call() {
+    let inner = tower::service_fn(|_: u32| async { Ok::<_, BoxError>(()) });
+    let _ = once().layer(inner);
 }
+
+fn service_builder() {
+    let inner = tower::service_fn(|_: u32| async { Ok::<_, BoxError>(()) });
+    let _ = ServiceBuilder::new().layer(once()).service(inner);
+}
+
+fn layer_bound() {
+    layered(once());
+}
+
+fn main() {}

@@ -6,16 +6,22 @@ use std::convert::Infallible;
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use tower::{Service, ServiceBuilder, ServiceExt};
 
-async fn request() {
+async fn ready() {
     let timeout = TimeoutLayer::new("api", TimeoutConfig::default()).unwrap();
     let mut service = ServiceBuilder::new()
         .layer(timeout)
         .service_fn(|request: u32| async move { Ok::<_, Infallible>(request) });
 
     let _ = service.ready().await;
+}
+
+async fn call() {
+    let timeout = TimeoutLayer::new("api", TimeoutConfig::default()).unwrap();
+    let mut service = ServiceBuilder::new()
+        .layer(timeout)
+        .service_fn(|request: u32| async move { Ok::<_, Infallible>(request) });
+
     let _ = service.call(1).await;
 }
 
-fn main() {
-    let _ = request();
-}
+fn main() {}

@@ -3,9 +3,11 @@
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use tower::{BoxError, Layer, ServiceExt};
 
-fn main() {
+fn spawned_oneshot() {
     let timeout = TimeoutLayer::new("db", TimeoutConfig::default()).unwrap();
     let inner = tower::service_fn(|_: u32| async { Ok::<_, BoxError>(()) });
     let service = timeout.layer(inner);
     tokio::spawn(async move { service.oneshot(7).await });
 }
+
+fn main() {}
