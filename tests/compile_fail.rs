@@ -37,9 +37,11 @@ const LIMITS_OF_RUSTC: [&str; 2] = [
     "spawned_oneshot",
 ];
 
-/// Hints that older compilers do not show: the function, the start of the hint, and the first minor
-/// version of Rust that is known to show it.
-const NEWER_HINTS: [(&str, &str, u32); 0] = [];
+/// The starts of the comments that stand in the bounds of an `impl`. Older compilers do not quote
+/// that `impl`, so their users do not get these hints.
+const COMMENTS_IN_IMPLS: [&str; 2] = ["// an HTTP client's stack", "// a fetch runs"];
+/// Rust 1.94 quotes the `impl`, and Rust 1.88 does not.
+const QUOTES_IMPLS_SINCE: u32 = 94;
 
 /// Returns the files of `tests/compile_fail` with an extension.
 fn files(extension: &str) -> Vec<PathBuf> {
@@ -55,6 +57,10 @@ fn missing_hints(program: &Path, errors: &[CompileError], minor_version: u32) ->
     if recorded.is_empty() {
         return vec![format!("{} has no recorded errors", program.display())];
     }
+    let is_too_new = |hint: &str| {
+        let is_in_impl = COMMENTS_IN_IMPLS.iter().any(|it| hint.starts_with(it));
+        is_in_impl && minor_version < QUOTES_IMPLS_SINCE
+    };
     let shown = by_function(errors);
     let mut faults = Vec::new();
     for (function, hints) in hints::parse(&recorded) {
@@ -64,11 +70,6 @@ fn missing_hints(program: &Path, errors: &[CompileError], minor_version: u32) ->
                 faults.push(format!("{place} compiles"));
             }
             continue;
-        };
-        let is_too_new = |hint: &str| {
-            NEWER_HINTS.iter().any(|&(name, start, since)| {
-                name == function && hint.starts_with(start) && minor_version < since
-            })
         };
         let is_missing = |hint: &&str| !hints::is_shown(hint, text) && !is_too_new(hint);
         let missing: Vec<_> = hints.into_iter().filter(is_missing).collect();
