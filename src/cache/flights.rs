@@ -35,7 +35,8 @@ type Variants<T> = HashMap<Vec<u8>, Vec<Arc<Flight<T>>>>;
 
 struct Table<K, T> {
     listed: HashMap<K, Variants<T>>,
-    /// The number of running fetches, including those that were removed from `listed`.
+    /// The number of running fetches. An invalidated or outdated fetch leaves `listed` at once, but
+    /// counts here until it ends.
     running: u32,
     /// The time until which calls do not wait for each other, by the hash of key and variant.
     unshared: HashMap<u64, Instant>,

@@ -49,9 +49,11 @@ struct MethodList {
 impl IdempotentMethods {
     /// Creates a list of methods that may run twice.
     ///
+    /// `*` is a wildcard only as the whole name of a method, so `/shop.Stock/Get*` and `/*/*` are
+    /// accepted but never match.
+    ///
     /// # Errors
-    /// If a method does not have the form `/package.Service/Method` or `/package.Service/*`: such
-    /// an entry would never match.
+    /// If a method does not have the form `/package.Service/Method` or `/package.Service/*`.
     pub fn new<I>(methods: I) -> Result<Self, ConfigError>
     where
         I: IntoIterator<Item: Into<String>>,

@@ -124,7 +124,8 @@ impl LayerControl for Switch {
 
     fn apply(&self, config: SwitchConfig) {
         let off_share = self.shared.off_share.lock();
-        // In this order the gauge returns to exactly zero.
+        // Subtract the old share before adding the new one. The other order can leave a rounding
+        // error, so that the gauge never returns to zero.
         off_share.decrement(1.0 - self.current().effective_share().as_f64());
         off_share.increment(1.0 - config.effective_share().as_f64());
         self.shared.settings.set(config);

@@ -41,6 +41,9 @@ pub(crate) type Action = Arc<
 impl<T: Serialize + DeserializeOwned + 'static> Saga<T> {
     /// Begins a saga. Raise the version when you change its steps, or the JSON of `T`.
     ///
+    /// A renamed saga does not continue the unfinished runs of its old name, and a client's retry
+    /// starts a second run. Keep a runner of the old name until those runs have ended.
+    ///
     /// Names of sagas and of steps have 1 to 63 ASCII letters, digits, `_`, `.` and `-`.
     pub fn new(name: impl Into<String>, version: u32) -> Self {
         Self {
