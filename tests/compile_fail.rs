@@ -3,10 +3,10 @@
 //! Each wrong program is one function of a file in `tests/compile_fail`. Two generated files stand
 //! beside that file:
 //!
-//! | File | Contents | Checked |
-//! |---|---|---|
-//! | `.hints` | the functions that must fail, and the hints of `src/` that each must show | on every compiler |
-//! | `.stderr` | the whole errors, which `docs/troubleshooting.md` quotes | with `MAINSTAY_EXACT=1` |
+//! - `.hints` lists the functions that must fail, and the hints of `src/` that each must show. It
+//!   is checked on every compiler.
+//! - `.stderr` has the whole errors, which `docs/troubleshooting.md` quotes. It is compared only
+//!   with `MAINSTAY_EXACT=1`.
 //!
 //! To write both, run this test with `MAINSTAY_OVERWRITE=1` on the compiler that CI pins. Then
 //! review the difference.

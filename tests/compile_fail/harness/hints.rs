@@ -55,7 +55,7 @@ pub(crate) fn parse(file: &str) -> Vec<(&str, Vec<&str>)> {
     functions
 }
 
-/// Returns true if a line of `errors` has the hint. A placeholder such as `{Self}` matches any text.
+/// Returns true if a line of `errors` has the hint. A placeholder, as `{Self}`, matches any text.
 pub(crate) fn is_shown(hint: &str, errors: &str) -> bool {
     errors.lines().any(|line| {
         let mut pieces = hint.split(['{', '}']).step_by(2);
