@@ -24,6 +24,7 @@ const LEVELS: &[(&str, Level)] = &[
     ("guess", Level::Core),
     ("guide", Level::Core),
     ("layer", Level::Core),
+    ("log", Level::Core),
     ("replay", Level::Core),
     ("settings", Level::Core),
     ("sync", Level::Core),
@@ -144,8 +145,8 @@ fn check_file(tree: &Tree, file: &Source) -> Vec<Fault> {
             // Modules of tests and the suites for stores may use `test_util`.
             Some(Level::TestKit) if file.is_test_module() || file.path.contains("/conformance") => {
             }
-            // The root re-exports items of core modules.
-            None if named.starts_with(char::is_uppercase) => {}
+            // The root re-exports items of core modules, and has the macro of `log`.
+            None if named.starts_with(char::is_uppercase) || named == "__log" => {}
             Some(used) if may_use(level, used) => {}
             Some(used) => faults.push(fault(
                 line,

@@ -21,6 +21,9 @@ pub(super) struct Ended<E> {
     pub(super) delivered: usize,
     /// The message id, the attempt number and the error of the delivery that failed.
     pub(super) failed: Option<(String, u32, DeliveryError<E>)>,
+    /// True if the failed delivery has used all of its time. A service that reads the deadline
+    /// returns its own error then.
+    pub(super) is_cut_off: bool,
 }
 
 /// Why a delivery failed.
@@ -64,13 +67,16 @@ where
 {
     let mut delivered: usize = 0;
     let mut failed = None;
+    let mut is_cut_off = false;
+    let limit = lease.mul_f64(0.5);
     for message in messages {
         if delivered > 0 && began.elapsed() > lease.mul_f64(0.25) {
             break;
         }
         let (id, attempt) = (message.delivery.id.clone(), message.delivery.attempt);
         let (span, trace) = (span(&message.delivery), message.delivery.trace.clone());
-        let sending = send(service.clone(), &queues, message, lease.mul_f64(0.5));
+        let sent_at = Instant::now();
+        let sending = send(service.clone(), &queues, message, limit);
         let sent = match trace {
             Some(trace) => trace.in_span(span.clone(), sending).await,
             None => sending.instrument(span.clone()).await,
@@ -81,6 +87,7 @@ where
                 span.record("otel.status_code", "error");
                 span.record("error.type", failure.label());
                 failed = Some((id, attempt, failure));
+                is_cut_off = sent_at.elapsed() >= limit;
                 break;
             }
         }
@@ -90,6 +97,7 @@ where
         began,
         delivered,
         failed,
+        is_cut_off,
     }
 }
 

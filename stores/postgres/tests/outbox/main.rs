@@ -9,6 +9,7 @@ mod order;
 mod outages;
 mod relays;
 mod set_aside;
+mod slow;
 #[path = "../support/mod.rs"]
 mod support;
 mod telemetry;
