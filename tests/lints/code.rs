@@ -1,4 +1,5 @@
-//! Rules for code that clippy does not have: features, the clock, atomics, sleeping tests, metrics.
+//! Rules for code that clippy does not have: features, the clock, atomics, sleeping tests, metrics
+//! and events.
 
 use crate::Fault;
 use crate::source::{Kind, Source, Token, Tree, follows, group, item_length};
@@ -9,6 +10,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     faults.extend(tree.product().filter_map(orderings));
     faults.extend(tree.sources.iter().flat_map(sleepers));
     faults.extend(tree.sources.iter().flat_map(unadapted_metrics));
+    faults.extend(tree.sources.iter().flat_map(unguarded_events));
     faults
 }
 
@@ -148,12 +150,7 @@ fn sleepers(file: &Source) -> Vec<Fault> {
 /// Libraries reach the recorder only through the adapter. Otherwise a recorder of `metrics` 0.25
 /// misses the series.
 fn unadapted_metrics(file: &Source) -> Vec<Fault> {
-    let folders: Vec<_> = file.path.split('/').collect();
-    let is_library = matches!(
-        folders[..],
-        ["src", ..] | ["stores" | "crates", _, "src", ..]
-    );
-    if !is_library || file.path.starts_with("src/telemetry/") {
+    if !is_in_crate(file) || file.path.starts_with("src/telemetry/") {
         return Vec::new();
     }
     let tokens = file.untested();
@@ -177,4 +174,34 @@ fn unadapted_metrics(file: &Source) -> Vec<Fault> {
         }
     }
     faults
+}
+
+/// Libraries emit events only through `__log!`. Otherwise a panic of the subscriber ends the task.
+fn unguarded_events(file: &Source) -> Vec<Fault> {
+    // This package has programs, which log as a user's program does.
+    if !is_in_crate(file) || file.path.starts_with("stores/examples/") {
+        return Vec::new();
+    }
+    let macros = ["event", "error", "warn", "info", "debug", "trace"];
+    let tokens = file.untested();
+    let mut faults = Vec::new();
+    for (at, token) in tokens.iter().enumerate() {
+        let Some(word) = token.word() else { continue };
+        let rest = &tokens[at + 1..];
+        if macros.contains(&word) && follows(rest, "!") && !follows(rest, "! =") {
+            let what = format!("`{word}!` lets a panic of the subscriber through");
+            let remedy = "write `__log!(level, ..)`, the macro of src/log.rs";
+            faults.push(Fault::new(&file.path, token.line, what, remedy));
+        }
+    }
+    faults
+}
+
+/// Returns true for the sources of the main crate and of the companion crates.
+fn is_in_crate(file: &Source) -> bool {
+    let folders: Vec<_> = file.path.split('/').collect();
+    matches!(
+        folders[..],
+        ["src", ..] | ["stores" | "crates", _, "src", ..]
+    )
 }

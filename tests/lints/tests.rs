@@ -341,3 +341,20 @@ fn long_comments_are_found() {
     let expected = &["src/retry/policy.rs:2: a comment longer than 100 columns"];
     with(file, &long, expected);
 }
+
+#[test]
+fn events_without_our_macro_are_found() {
+    for file in ["src/retry/x.rs", "stores/x/src/a.rs", "crates/x/src/a.rs"] {
+        for name in ["event", "error", "warn", "info", "debug", "trace"] {
+            let found = format!("{file}:1: `{name}!` lets a panic");
+            with(file, &format!("fn f() {{ {name}!(a) }}"), &[&found]);
+            with(
+                file,
+                &format!("fn f() {{ tracing::{name}!(a) }}"),
+                &[&found],
+            );
+        }
+        with(file, "fn f() { crate::__log!(warn, a); error != b }", &[]);
+    }
+    with("examples/x.rs", "fn f() { tracing::warn!(a) }", &[]);
+}
