@@ -1,6 +1,7 @@
 //! Rules for many layers at once.
 
 mod mistakes;
+mod orders;
 mod runtime;
 mod settings;
 #[path = "../support/mod.rs"]

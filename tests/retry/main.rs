@@ -5,6 +5,7 @@ mod cancel;
 mod files;
 mod fixtures;
 mod histories;
+mod ignored_keys;
 mod nested;
 mod predicates;
 mod readiness;
