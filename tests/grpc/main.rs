@@ -1,11 +1,14 @@
 //! Tests the layers set up for gRPC, with handmade responses and with tonic, on a paused clock.
 
 mod bulkhead;
+mod cached_method;
 #[path = "../support/connection.rs"]
 mod connection;
 mod empty_stream;
+mod error_pages;
 mod fixtures;
 mod rejections;
+mod resets;
 mod retry;
 mod retry_codes;
 mod single_layers;
