@@ -71,7 +71,7 @@ async fn second_worker_warns_once_after_a_minute() {
     assert_silent(&events);
     sleep(2 * SECOND).await;
     assert_warned(&events, BLOCKED);
-    drop(shutdown.run().await);
+    shutdown.run().await.unwrap();
     assert_eq!(events.warnings_with(BLOCKED[0]).len(), 1);
 }
 
@@ -80,7 +80,7 @@ async fn second_worker_warns_at_an_earlier_stop() {
     let events = Events::capture();
     let election = in_process();
     let shutdown = shutdown_after(SECOND).leader(&election, endless);
-    drop(shutdown.leader(&election, endless).run().await);
+    shutdown.leader(&election, endless).run().await.unwrap();
     assert_eq!(events.warnings_with(BLOCKED[0]).len(), 1);
 }
 
@@ -107,7 +107,7 @@ async fn worker_that_has_returned_is_silent() {
     let guard = election.try_campaign().await.unwrap().unwrap();
     assert!(election.try_campaign().await.unwrap().is_none());
     drop(guard);
-    drop(shutdown.leader(&election, endless).run().await);
+    shutdown.leader(&election, endless).run().await.unwrap();
     assert_eq!(events.warnings_with(BLOCKED[0]), [""; 0]);
 }
 
@@ -273,4 +273,28 @@ async fn at_most_32_names_warn() {
     }
     sleep(SECOND).await;
     assert_eq!(events.warnings_with("lead at once").len(), 32);
+}
+
+/// The workers see their stop in a random order, so one round is not enough.
+#[tokio::test(start_paused = true)]
+async fn two_workers_of_one_election_stop_without_an_error() {
+    for _ in 0..100 {
+        for first_job in [Duration::ZERO, 99 * SECOND] {
+            let election = in_process();
+            let shutdown = shutdown_after(2 * MS).leader(&election, move |_| sleep(first_job));
+            shutdown.leader(&election, endless).run().await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn election_that_ends_before_the_stop_fails_its_worker() {
+    let election = in_process();
+    election.shutdown(SECOND).await;
+    let shutdown = shutdown_after(SECOND).leader(&election, endless);
+    let error = shutdown.run().await.unwrap_err();
+    assert!(
+        format!("{error:?}").contains("the election has ended"),
+        "{error:?}"
+    );
 }
