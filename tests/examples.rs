@@ -12,13 +12,15 @@ use tokio::time::timeout;
 #[path = "support/cargo.rs"]
 mod cargo;
 
-const SHORT: [&str; 6] = [
+const SHORT: [&str; 8] = [
     "timeout",
     "retry",
     "breaker",
     "bulkhead",
     "idempotency",
     "trace",
+    "six_layers",
+    "quorum",
 ];
 
 /// Returns the program of each short example. A plain `cargo test` has already built them with this
