@@ -366,6 +366,7 @@ pub mod bulkhead {}
     doc = "",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[examples/gateway.rs]: crate::guide::elsewhere#examples-gateway-rs",
+    doc = "[grpc.md]: crate::guide::grpc",
     doc = "[layers.md]: crate::guide::layers",
     cfg_attr(
         not(feature = "cache"),
@@ -382,6 +383,11 @@ pub mod caching {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/README.md#keep-alive]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html#keep-alive"
+    ),
+    doc = "[etcd/README.md#keep-alive]: crate::guide::elsewhere#stores-etcd-readme-md",
     doc = "[examples/README.md]: crate::guide::elsewhere#examples-readme-md",
     doc = "[frameworks.md]: crate::guide::frameworks",
     doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
@@ -631,6 +637,7 @@ pub mod features {}
     doc = "[README.md]: crate",
     doc = "[README.md#a-reqwest-client]: crate#a-reqwest-client",
     doc = "[any-service.md]: crate::guide::any_service",
+    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
     doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
