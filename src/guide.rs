@@ -643,6 +643,8 @@ pub mod features {}
     doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
     doc = "[docs/README.md#companion-crates]: crate::guide#companion-crates",
+    doc = "[examples/quorum.rs]: crate::guide::elsewhere#examples-quorum-rs",
+    doc = "[examples/six_layers.rs]: crate::guide::elsewhere#examples-six_layers-rs",
     doc = "[grpc.md]: crate::guide::grpc",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
@@ -938,6 +940,7 @@ pub mod migrating {}
     doc = "[measurements/recovery.md]: crate::guide::elsewhere#docs-measurements-recovery-md",
     doc = "[retry.md]: crate::guide::retry",
     doc = "[servers.md]: crate::guide::servers",
+    doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[settings.toml]: crate::guide::layer_settings",
     doc = "[stacks.schema.json]: crate::guide::elsewhere#docs-stacks-schema-json",
     doc = "[stacks.toml]: crate::guide::stack_settings",
@@ -1293,6 +1296,7 @@ pub mod troubleshooting {}
         doc = "[redis/README.md#a-cluster]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#a-cluster"
     ),
     doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
+    doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[status.md]: crate::guide::status",
     doc = ""
 )]
