@@ -155,6 +155,9 @@ fn portable(line: &str) -> String {
         format!("  --> {}", place.split(':').next().unwrap())
     } else if text.starts_with(['|', '=']) {
         format!("   {text}")
+    } else if let Some(rest) = text.strip_prefix("... ") {
+        // The spaces depend on the longest line number, which can be one of the standard library.
+        format!("... {}", rest.trim_start())
     } else {
         line.trim_start().to_owned()
     }
