@@ -1113,6 +1113,7 @@ pub mod security {}
     ),
     doc = "[mainstay::http::RespondLayer]: crate::http::RespondLayer",
     doc = "[migrating.md#towers-layers-in-axum]: crate::guide::migrating#towers-layers-in-axum",
+    doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
     doc = "[status.md]: crate::guide::status",
     doc = "[status.md#websockets-and-spawned-tasks]: crate::guide::status#websockets-and-spawned-tasks",
     doc = "[timeout.md]: crate::guide::timeout",

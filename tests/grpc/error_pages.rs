@@ -119,3 +119,13 @@ async fn dropped_page_stays_at_its_end() {
         assert!(body.frame().await.is_none());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn body_of_a_successful_response_is_kept() {
+    for status in [200, 201] {
+        let request = Request::post("/kit.Kit/Put").body(Body::empty()).unwrap();
+        let response = Page { status, ..HTML }.channel().oneshot(request).await;
+        let frame = response.unwrap().into_body().frame().await.unwrap();
+        assert_eq!(frame.unwrap().into_data().unwrap(), "<html>");
+    }
+}

@@ -12,7 +12,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use super::support::events::Events;
 use super::{Fixture, Received, eventually, quick};
 
-const WARNING: &str = "cut off after half of `lease`, so its message is sent again";
+const WARNING: &str = "half of `lease` and failed, so its message is sent again";
 
 fn shortest_lease() -> RelayConfig {
     quick().lease(Duration::from_secs(1))
