@@ -23,7 +23,8 @@ from typing import Any
 ROOT = Path(__file__).resolve().parent.parent
 MAIN = "any-service breaker bulkhead clients coordination grpc idempotency retry servers status testing timeout tracing"
 PAGES = ["README.md", *(f"docs/{name}.md" for name in MAIN.split())]
-EXAMPLES = [f"examples/{name}.rs" for name in ("timeout", "retry", "breaker", "bulkhead", "idempotency", "trace")]
+SHORT = "timeout retry breaker bulkhead idempotency trace six_layers quorum"
+EXAMPLES = [f"examples/{name}.rs" for name in SHORT.split()]
 TOKIO_FEATURE = re.compile(r"tokio's\s+feature\s+`([\w-]+)`")
 BLOCK = re.compile(r"^```(\S*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 FEATURES = set(tomllib.loads((ROOT / "Cargo.toml").read_text(encoding="utf-8"))["features"])
