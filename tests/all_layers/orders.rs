@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
@@ -84,13 +85,18 @@ async fn handler(request: Request, runs: Arc<AtomicU32>) -> Result<Response, Err
     Ok(match head.uri.path() {
         "/fail" => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         "/flaky" if earlier_runs < 2 => StatusCode::SERVICE_UNAVAILABLE.into_response(),
-        "/slow" => sleep(8 * SECOND).await.into_response(),
-        "/busy" => sleep(4 * SECOND).await.into_response(),
+        "/slow" => respond_after(8 * SECOND).await,
+        "/busy" => respond_after(4 * SECOND).await,
         _ => {
             let trace = TraceContext::current().map(|it| it.trace_id().to_string());
             trace.unwrap_or_default().into_response()
         }
     })
+}
+
+async fn respond_after(time: Duration) -> Response {
+    sleep(time).await;
+    StatusCode::OK.into_response()
 }
 
 fn wrap(inner: Boxed, part: Part, ignores_keys: bool) -> Boxed {
