@@ -151,8 +151,7 @@ impl Toggle {
     }
 
     /// Turns the flag on. Returns true for the one call that found it off.
-    ///
-    /// Use it for a single warning. With `Once`, a panic in the log would fail every later call.
+    /// Use it for a single warning.
     pub(crate) fn turn_on_first(&self) -> bool {
         // Ordering: Relaxed suffices, as for `turn`.
         !self.is_on() && !self.0.swap(true, Ordering::Relaxed)
