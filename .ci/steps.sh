@@ -301,6 +301,8 @@ enter_newest_copy() {
 # `cargo update` alone would stay within the version of the manifest.
 test_newest_sdks() {
     local manifest=--manifest-path=tests/sdks/Cargo.toml
+    # The newest dependencies of the SDKs' build scripts can need a newer Rust than CI's.
+    local -x CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=fallback
     cargo remove "$manifest" octocrab
     cargo add "$manifest" --no-default-features octocrab
     cargo update "$manifest"
