@@ -51,7 +51,8 @@ fn app() -> Result<Router, BoxError> {
         // It keeps a copy of the body for the retry.
         ReplayBodyLayer::new(),
         // Above the limits, so that each attempt passes them, and a backoff holds no permit.
-        // With `ignore_keys`, a key does not permit the retry of a POST.
+        // With `ignore_keys`, a key does not permit the retry of a POST. A client stack in a
+        // handler leaves its retries to this layer, unless that stack has `Nested::Retry`.
         RetryLayer::http("shop", 2)?.ignore_keys(),
         // Above the breaker, so that a request that it rejects does not use up a probe.
         BulkheadLayer::http("shop", 1)?,
@@ -59,7 +60,7 @@ fn app() -> Result<Router, BoxError> {
         BreakerLayer::http("shop", breaker)?,
         // Below the retry, so that each attempt has its own time limit.
         TimeoutLayer::http("shop", 2 * SECOND)?,
-        // Innermost, so that no other layer can repeat or cancel a handler that has a key.
+        // Innermost, so that no other layer can retry or cancel a handler that has a key.
         // With several users, write `.scope(..)`, or one user can get another's response.
         keys.single_tenant(),
     ));
