@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mainstay::Rng;
 use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::chaos::{ChaosConfig, ChaosLayer};
@@ -42,7 +43,8 @@ pub(crate) fn rows(matrix: &mut Matrix) {
     let balance = Subject::new("balance", |probe| {
         let endpoints = [Endpoint::new("a", probe.clone()), Endpoint::new("b", probe)];
         let pool = Balance::new("contract", endpoints, BalanceConfig::default());
-        error::layer().layer(pool.expect(VALID))
+        // An endpoint allocates at its first call. With this seed, the warm-up reaches both.
+        error::layer().layer(pool.expect(VALID).rng(Rng::seeded(1)))
     });
     matrix.row(&balance.metered("balance").readies_in_the_call());
     let adaptive = Subject::new("adaptive", |probe| {
