@@ -20,14 +20,14 @@ fn shortest_lease() -> RelayConfig {
 
 /// Delivers one message until `respond` has got it three times. Returns the warnings about the
 /// lease.
-async fn warnings_after_three_attempts<F>(respond: fn() -> F) -> Vec<String>
+async fn warnings_of<F>(config: RelayConfig, respond: fn() -> F) -> Vec<String>
 where
     F: Future<Output = Result<(), BoxError>> + Send + 'static,
 {
     let (events, fixture) = (Events::capture(), Fixture::new().await);
     fixture.commit([Message::new("t", "")]).await;
     let received = Received::default();
-    let relay = received.relay(&fixture.outbox, shortest_lease(), move |_| respond());
+    let relay = received.relay(&fixture.outbox, config, move |_| respond());
     eventually(async || received.0.lock().unwrap().len() >= 3).await;
     relay.abort();
     events.warnings_with(WARNING)
@@ -35,7 +35,7 @@ where
 
 #[tokio::test]
 async fn hung_delivery_warns_once() {
-    let warnings = warnings_after_three_attempts(pending).await;
+    let warnings = warnings_of(shortest_lease(), pending).await;
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert!(warnings[0].contains("lease=1s"), "{warnings:?}");
 }
@@ -46,19 +46,14 @@ async fn delivery_that_a_layer_ends_at_the_deadline_warns_once() {
         let timeout = TimeoutLayer::new("broker", Duration::from_secs(60)).unwrap();
         timeout.layer(service_fn(|()| pending())).oneshot(())
     };
-    assert_eq!(warnings_after_three_attempts(respond).await.len(), 1);
+    assert_eq!(warnings_of(shortest_lease(), respond).await.len(), 1);
 }
 
 #[tokio::test]
 async fn quick_failure_does_not_warn_of_the_lease() {
-    let (events, fixture) = (Events::capture(), Fixture::new().await);
-    fixture.commit([Message::new("t", "")]).await;
     let config = quick().lease(Duration::from_secs(600));
-    let config = config.attempts(NonZeroU32::new(3).unwrap());
-    let relay = Received::default().relay(&fixture.outbox, config, async |_| Err("busy".into()));
-    eventually(async || events.warnings("set a message aside") == 1).await;
-    relay.abort();
-    assert_eq!(events.warnings(WARNING), 0);
+    let warnings = warnings_of(config, || async { Err("busy".into()) }).await;
+    assert_eq!(warnings, [""; 0]);
 }
 
 #[tokio::test]
