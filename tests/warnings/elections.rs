@@ -275,15 +275,14 @@ async fn at_most_32_names_warn() {
     assert_eq!(events.warnings_with("lead at once").len(), 32);
 }
 
-/// The workers see their stop in a random order, so one round is not enough.
-#[tokio::test(start_paused = true)]
+/// One worker can end the election before the other one is woken by its stop. That needs several
+/// threads, so the clock cannot be paused, and it happens only in some rounds.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn two_workers_of_one_election_stop_without_an_error() {
-    for _ in 0..100 {
-        for first_job in [Duration::ZERO, 99 * SECOND] {
-            let election = in_process();
-            let shutdown = shutdown_after(2 * MS).leader(&election, move |_| sleep(first_job));
-            shutdown.leader(&election, endless).run().await.unwrap();
-        }
+    for _ in 0..300 {
+        let election = LeaderElection::in_process("two workers").unwrap();
+        let shutdown = shutdown_after(MS).leader(&election, endless);
+        shutdown.leader(&election, endless).run().await.unwrap();
     }
 }
 
