@@ -116,7 +116,7 @@ where
     type Future = ResponseFuture<S::Future>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.timeout.inner_mut().poll_ready(cx)
+        self.timeout.poll_inner_ready(cx)
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {

@@ -12,6 +12,7 @@ mod resets;
 mod retry;
 mod retry_codes;
 mod single_layers;
+mod stalled_channel;
 mod statuses;
 mod streams;
 #[path = "../support/mod.rs"]
