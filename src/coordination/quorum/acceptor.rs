@@ -31,8 +31,8 @@ use super::{AcceptorError, Ask, LeaseRequest, LeaseResponse};
 /// once.
 ///
 /// If the store fails or panics, the acceptor stops permanently and returns
-/// [`AcceptorError::Failed`], because the content of the disk is unknown. Open the store again and
-/// create a new acceptor with it.
+/// [`AcceptorError::Failed`], because the content of the disk is unknown. It logs a warning with
+/// the store's error. Open the store again and create a new acceptor with it.
 ///
 /// Clones share one acceptor. The service is always ready.
 #[derive(Clone, Debug)]

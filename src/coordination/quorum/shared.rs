@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::coordination::acceptor::LeaseStatus;
 use crate::coordination::{Acceptor, Answer, Clock, Message, StoreError, TokenStore};
-use crate::telemetry::{Gauge, Labels, event};
+use crate::telemetry::{Causes, Gauge, Labels, warning};
 use crate::value::Name;
 
 use super::{AcceptorError, LeaseResponse};
@@ -121,17 +121,23 @@ impl Shared {
             Ok(Err(error)) => *failure = Some(error),
             Err(_) => {}
         }
-        let failed = AcceptorError::Failed {
-            source: failure.clone(),
-        };
+        let source = failure.clone();
         drop(state);
         self.waiters.wake_all();
-        event(
+        let cause = match &source {
+            Some(error) => Causes(error).to_string(),
+            None => "the store panicked".to_owned(),
+        };
+        warning(
             &self.labels,
             "the acceptor has failed",
-            format_args!("token {} could not be stored", record.token),
+            format_args!(
+                "token {} could not be stored: {cause}; this node does not vote until you open its \
+                 store again and create a new acceptor",
+                record.token
+            ),
         );
-        Err(failed)
+        Err(AcceptorError::Failed { source })
     }
 
     /// Returns true if the message is a release and there is no active lease now. A release that

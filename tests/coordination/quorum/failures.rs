@@ -7,7 +7,7 @@ use mainstay::Rng;
 use mainstay::coordination::protocol::{Ask, Message};
 use mainstay::coordination::{
     AcceptorError, AcceptorId, AcceptorService, AcquireError, Clock, LeaseResponse, LeaseStore,
-    Moment, NodeId, QuorumLease, RenewError, TokioClock,
+    Moment, NodeId, QuorumLease, RenewError, StoreError, TokioClock,
 };
 use mainstay::test_util::Stepper;
 use tokio::time::{Instant, sleep};
@@ -16,7 +16,7 @@ use tower::timeout::Timeout;
 
 use super::fixtures::*;
 use crate::fixtures::token;
-use crate::support::MS;
+use crate::support::{Events, MS};
 
 fn source_of(error: &AcquireError) -> String {
     let AcquireError::Unavailable { .. } = error else {
@@ -218,6 +218,26 @@ async fn error_has_the_disk_failure_as_source() {
     let links =
         [1, 2, 3].map(|id| Link::new(acceptor_with(id, FaultyStore::new(disks[id as usize - 1]))));
     lease(1, &links, config()).acquire(None).await.unwrap();
+}
+
+/// Without a runtime, the write and its event are on this thread.
+#[test]
+fn failed_acceptor_warns_once_with_the_cause() {
+    let store_error = StoreError::Failed.to_string();
+    for (disk, cause) in [
+        (Disk::Fails, &*store_error),
+        (Disk::Panics, "the store panicked"),
+    ] {
+        let events = Events::capture();
+        let acceptor = acceptor_with(1, FaultyStore::new(disk));
+        for _ in 0..2 {
+            let call = acceptor.clone().oneshot(accept(ballot(1, 7), 1));
+            futures::executor::block_on(call).unwrap_err();
+        }
+        let warnings = events.warnings_with("the acceptor has failed");
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(warnings[0].contains(cause), "{warnings:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
