@@ -7,6 +7,7 @@
 //! flag.
 
 use std::cell::Cell;
+use std::error::Error as StdError;
 
 use super::{Rejection, StackError};
 
@@ -21,7 +22,11 @@ thread_local! {
 /// A handler's `?` boxes the error of its own client in the same way. So `Executed::No` of the
 /// result does not prove that nothing ran.
 pub(crate) fn boxed_rejection<E: StackError>(error: &E) -> Option<&Rejection> {
-    let boxed = error.service_error()?;
+    rejection_in_box(error.service_error()?)
+}
+
+/// The same as [`boxed_rejection`], for the content of the box.
+pub(crate) fn rejection_in_box<'e>(boxed: &'e (dyn StdError + 'static)) -> Option<&'e Rejection> {
     WANTS_REJECTION.set(true);
     let source = boxed.source();
     // An error of any other type leaves the flag set, and returns its ordinary source.

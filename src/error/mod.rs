@@ -44,10 +44,11 @@ mod rejection;
 mod stack;
 
 pub use crate::value::ConfigError;
-pub(crate) use boxed::boxed_rejection;
+pub(crate) use boxed::{boxed_rejection, rejection_in_box};
 pub(crate) use kind::Class;
 pub use kind::Kind;
 pub use layer::{ErrorLayer, ErrorService, ResponseFuture, layer};
 pub use rejection::{Executed, Rejection};
 pub(crate) use stack::Cause;
+pub(crate) use stack::SOURCE_DEPTH_MAX;
 pub use stack::{Error, StackError};

@@ -91,8 +91,8 @@ pub trait StackError: From<Rejection> {
     }
 }
 
-/// The maximum number of sources to search for a rejection. An error may name itself as its source.
-const SOURCE_DEPTH_MAX: usize = 16;
+/// The maximum number of sources to search. An error may name itself as its source.
+pub(crate) const SOURCE_DEPTH_MAX: usize = 16;
 
 /// Finds a boxed rejection, and the rejection of a `stack::CallError` that `?` has boxed, also
 /// through anyhow.

@@ -12,6 +12,7 @@ mod one_type;
 mod redirects;
 mod requests;
 mod retry_lists;
+mod retry_timeouts;
 mod send_with;
 #[path = "../support/mod.rs"]
 pub mod support;

@@ -41,6 +41,7 @@ retry.ready_max                 largest_ready_max_waits_indefinitely            
 retry.nested                    nested_layer_retries_if_configured                          "retry"
 retry.max_waiting               waiting_calls_are_bounded_and_dropped_ones_leave            5
 retry.resend                    post_is_sent_again_only_as_the_setting_allows               "rejected"
+retry.retry_timeouts            timeout_is_retried_only_if_the_setting_allows               false
 retry.budget_ratio              budget_of_the_file_limits_the_retries                       "50%"
 retry.budget_floor              budget_of_the_file_limits_the_retries                       5
 retry.budget_reserve            budget_of_the_file_limits_the_retries                       5

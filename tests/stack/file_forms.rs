@@ -221,6 +221,11 @@ fn preset_sends_no_request_again_that_the_code_does_not() {
             "false",
         ),
         (not_run, "retry.resend", "\"not_run\""),
+        (
+            RetryConfig::default().retry_timeouts(false),
+            "retry.retry_timeouts",
+            "false",
+        ),
     ] {
         let (folder, registry) = (Folder::new(), Registry::new());
         let stack = Stack::client("a").retry(code).registry(&registry);

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use http::Response;
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::hedge::HedgeConfig;
-use mainstay::http::ByStatus;
 use mainstay::quota::{QuotaConfig, QuotaLayer};
+use mainstay::retry::RetryConfig;
 use mainstay::stack::{Preset, Stack};
 use mainstay::throttle::ThrottleConfig;
-use mainstay::{Classify, Failure, Kind, Outcome, Rejection, Rng, StackError, fallback};
+use mainstay::{Rng, fallback};
 use tower::ServiceExt;
 
 use super::{Remote, Traffic};
@@ -65,18 +65,6 @@ pub(crate) const THROTTLE: Client = client!(|stack| stack.throttle(ThrottleConfi
 pub(crate) const FALLBACK: Client =
     client!(|stack| { stack.fallback(fallback::value(Response::new(""))) });
 
-/// [`RECOMMENDED`] with the classifier of `docs/retry.md` that does not retry a timeout.
+/// [`RECOMMENDED`] with `retry_timeouts(false)`.
 pub(crate) const NO_RETRY_OF_TIMEOUTS: Client =
-    client!(|stack| stack.map_retry(|retry| retry.classify(NoTimeouts)));
-
-#[derive(Clone)]
-struct NoTimeouts;
-
-impl<B, E: StackError + 'static> Classify<Response<B>, E> for NoTimeouts {
-    fn classify(&self, result: Result<&Response<B>, &E>) -> Outcome {
-        match result.err().and_then(E::rejection).map(Rejection::kind) {
-            Some(Kind::Timeout) => Outcome::Failure(Failure::permanent()),
-            _ => ByStatus.classify(result),
-        }
-    }
-}
+    client!(|stack| stack.retry(RetryConfig::default().retry_timeouts(false)));
