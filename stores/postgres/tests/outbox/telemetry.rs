@@ -11,6 +11,7 @@ use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, Share
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tower::{BoxError, service_fn};
 
+use super::support::events::Events;
 use super::{Fixture, a_while, eventually, quick};
 
 async fn respond(delivery: Delivery) -> Result<(), BoxError> {
@@ -88,6 +89,27 @@ async fn gauges_show_a_stopped_key_after_the_relay_has_ended() {
         is_above("oldest_seconds", 3599.0) && is_above("set_aside_messages", 0.5)
     })
     .await;
+}
+
+#[tokio::test]
+async fn relay_warns_once_of_a_later_recorder() {
+    let (events, fixture) = (Events::capture(), Fixture::new().await);
+    let relay = |name| Relay::new(name, fixture.outbox.clone(), service_fn(respond), quick());
+    let early = relay("early").unwrap();
+    let recorder = DebuggingRecorder::new();
+    let _installed = metrics::set_default_local_recorder(&recorder);
+    for relay in [early, relay("late").unwrap()] {
+        let deliver_two = async {
+            for _ in 0..2 {
+                fixture.commit([Message::new("t", "good")]).await;
+                eventually(async || fixture.count("messages", "true").await == 0).await;
+            }
+        };
+        relay.run(deliver_two).await;
+    }
+    let warnings = events.warnings_with("created before the metrics recorder");
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].contains("early"), "{warnings:?}");
 }
 
 /// Deletes all of its series on request, as an exporter does after its `idle_timeout`.

@@ -1,0 +1,59 @@
+//! Warns of a recorder that was installed after a layer, and so gets none of its series.
+//!
+//! The layer does not start to use that recorder, because the recorder may send through the layer.
+//! Each send would then cause the next one. `docs/decisions/telemetry.md` has the cases.
+
+use metrics::Key;
+
+use crate::sync::{Number, Toggle};
+
+use super::recorder::with_recorder;
+use super::shared::{self, Family};
+use super::{Labels, warning};
+
+/// A series looks for a recorder in this many updates, so a few calls at start-up do not hide the
+/// warning. Later updates must be cheap in a program that has no recorder.
+const LOOKUPS_MAX: f64 = 100.0;
+
+/// The search of one series for a recorder. It neither allocates nor locks until it finds one.
+pub(super) struct Search {
+    layer: &'static str,
+    /// Threads may lose each other's counts, which only makes the search a little longer.
+    lookups: Number,
+    /// Never on for a series that has a recorder.
+    has_ended: Toggle,
+}
+
+impl Search {
+    pub(super) fn new(layer: &'static str) -> Self {
+        Self {
+            layer,
+            lookups: Number::default(),
+            has_ended: Toggle::new(false),
+        }
+    }
+
+    #[inline]
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended.is_on()
+    }
+
+    /// Looks for a recorder. If there is one, warns once for the whole family, such as a stack.
+    #[cold]
+    pub(super) fn look(&self, family: Family, key: &Key) {
+        let lookups = self.lookups.get() + 1.0;
+        self.lookups.set(lookups);
+        let is_found = with_recorder(|_, id| id.address_if_sized().is_some());
+        if is_found || lookups >= LOOKUPS_MAX {
+            self.has_ended.turn(true);
+        }
+        if is_found && shared::mark_warned(family) {
+            let name = shared::name(key).unwrap_or_default();
+            warning(
+                &Labels::new(self.layer, name.into()),
+                "a layer exports no metrics, because it was created before the metrics recorder",
+                format_args!("install the recorder before you build stacks, layers and stores"),
+            );
+        }
+    }
+}
