@@ -14,6 +14,10 @@ use crate::Error;
 use super::Delivery;
 use super::claims::{Claimed, Content, QueueClaim, Queues};
 
+/// A delivery that fails after this share of its limit counts as cut off. A client that sends the
+/// deadline subtracts a margin, 5 ms by default. A tenth allows for 50 ms with a lease of 1 s.
+const CUT_OFF_SHARE: f64 = 0.9;
+
 /// A claim whose deliveries have ended.
 pub(super) struct Ended<E> {
     pub(super) claim: QueueClaim,
@@ -21,8 +25,8 @@ pub(super) struct Ended<E> {
     pub(super) delivered: usize,
     /// The message id, the attempt number and the error of the delivery that failed.
     pub(super) failed: Option<(String, u32, DeliveryError<E>)>,
-    /// True if the failed delivery has used all of its time. A service that reads the deadline
-    /// returns its own error then.
+    /// True if the failed delivery has used all or nearly all of its time. A service that reads
+    /// the deadline returns its own error then.
     pub(super) is_cut_off: bool,
 }
 
@@ -87,7 +91,7 @@ where
                 span.record("otel.status_code", "error");
                 span.record("error.type", failure.label());
                 failed = Some((id, attempt, failure));
-                is_cut_off = sent_at.elapsed() >= limit;
+                is_cut_off = sent_at.elapsed() >= limit.mul_f64(CUT_OFF_SHARE);
                 break;
             }
         }

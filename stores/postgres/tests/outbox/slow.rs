@@ -4,6 +4,7 @@ use std::future::pending;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use mainstay::Deadline;
 use mainstay::timeout::TimeoutLayer;
 use mainstay_postgres::outbox::{Message, RelayConfig};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
@@ -45,6 +46,16 @@ async fn delivery_that_a_layer_ends_at_the_deadline_warns_once() {
     let respond = || {
         let timeout = TimeoutLayer::new("broker", Duration::from_secs(60)).unwrap();
         timeout.layer(service_fn(|()| pending())).oneshot(())
+    };
+    assert_eq!(warnings_of(shortest_lease(), respond).await.len(), 1);
+}
+
+#[tokio::test]
+async fn delivery_that_its_client_ends_a_little_early_warns_once() {
+    let respond = || async {
+        let left = Deadline::current().unwrap().time_left();
+        tokio::time::sleep(left.saturating_sub(Duration::from_millis(40))).await;
+        Err("deadline exceeded".into())
     };
     assert_eq!(warnings_of(shortest_lease(), respond).await.len(), 1);
 }
