@@ -398,6 +398,7 @@ pub mod caching {}
         doc = "[postgres/README.md#tenants]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#tenants"
     ),
     doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
+    doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
     doc = "[stability.md]: crate::guide::stability",
     doc = "[upgrading.md]: crate::guide::upgrading",
     doc = "[upgrading.md#defaults-before-011]: crate::guide::upgrading#defaults-before-011",
@@ -707,6 +708,11 @@ pub mod frameworks {}
         doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::guide::features"
     ),
     doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::http::KeyHeader#when-two-requests-are-the-same",
+    cfg_attr(
+        not(feature = "timeout"),
+        doc = "[mainstay::timeout#a-stalled-tonic-channel]: crate::guide::features"
+    ),
+    doc = "[mainstay::timeout#a-stalled-tonic-channel]: crate::timeout#a-stalled-tonic-channel",
     doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
@@ -914,6 +920,7 @@ pub mod migrating {}
     ),
     doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
     doc = "[features.md#if-a-feature-is-missing]: crate::guide::features#if-a-feature-is-missing",
+    doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[first-steps.md#when-the-service-grows]: crate::guide::first_steps#when-the-service-grows",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
     doc = "[mainstay::error::Kind]: crate::error::Kind",
@@ -939,6 +946,7 @@ pub mod migrating {}
     doc = "[mainstay::transport]: crate::transport",
     doc = "[measurements/recovery.md]: crate::guide::elsewhere#docs-measurements-recovery-md",
     doc = "[retry.md]: crate::guide::retry",
+    doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
     doc = "[servers.md]: crate::guide::servers",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[settings.toml]: crate::guide::layer_settings",
@@ -1011,6 +1019,11 @@ pub mod releasing {}
         doc = "[mainstay::retry::Nested]: crate::guide::features"
     ),
     doc = "[mainstay::retry::Nested]: crate::retry::Nested",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[mainstay::retry::RetryConfig::retry_timeouts]: crate::guide::features"
+    ),
+    doc = "[mainstay::retry::RetryConfig::retry_timeouts]: crate::retry::RetryConfig::retry_timeouts",
     cfg_attr(
         not(feature = "retry"),
         doc = "[mainstay::retry::RetryLayer::retry_methods]: crate::guide::features"
@@ -1297,6 +1310,7 @@ pub mod troubleshooting {}
         doc = "[redis/README.md#a-cluster]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#a-cluster"
     ),
     doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
+    doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[status.md]: crate::guide::status",
     doc = ""
