@@ -30,13 +30,13 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 URL = "https://example.com/owner/mainstay"
 PAGES = ["README.md", "docs/first-steps.md"]
 # The Rust blocks of these pages, in their order.
-PROGRAMS = ["layers", "axum_route", "client", "server", "tonic_service", "keys", "leader"]
+PROGRAMS = ["layers", "axum_route", "client", "server", "existing_app", "tonic_service", "keys", "leader"]
 # The bodies of `main` for the blocks that have none.
 MAINS = {
     "axum_route": "let _ = app().unwrap();",
     "tonic_service": 'let channel = Channel::from_static("http://127.0.0.1:0").connect_lazy(); '
     "let _ = (server().unwrap(), client(channel).unwrap());",
-    "keys": "let _ = (client().unwrap(), server().unwrap());",
+    "keys": "let _ = client().unwrap();",
 }
 HEAD = '[workspace]\n\n[package]\nname = "user"\nedition = "2024"\n\n[profile.dev]\ndebug = false\n\n'
 
@@ -112,7 +112,9 @@ def run_with_features(folder: Path, text: str) -> None:
     """Runs the other programs, with the features that the pages name for them."""
     features = [f"--features=mainstay/{feature}" for feature in named_features(text)]
     cargo(folder, "add", "tonic@0.14", "tonic-health@0.14")
-    cargo(folder, "build", "--bin=tonic_service", "--bin=keys", "--bin=leader", *features)
+    cargo(folder, "add", "tower-http@0.7", "--features=cors,timeout,trace")
+    cargo(folder, "add", "tracing-subscriber@0.3", "--features=env-filter")
+    cargo(folder, "build", "--bin=existing_app", "--bin=tonic_service", "--bin=keys", "--bin=leader", *features)
     output_of("tonic_service")
     output_of("keys")
     with subprocess.Popen([TARGET / "debug/leader"], stdout=subprocess.PIPE, text=True) as leader:

@@ -158,6 +158,7 @@
     doc = "[errors.md#a-stack-inside-another-stack]: crate::guide::errors#a-stack-inside-another-stack",
     doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
     doc = "[examples/consumer/src/ledger.rs]: crate::guide::elsewhere#examples-consumer-src-ledger-rs",
+    doc = "[first-steps.md#all-six-layers]: crate::guide::first_steps#all-six-layers",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#when-to-use-it]: crate::guide::idempotency#when-to-use-it",
     cfg_attr(
@@ -383,11 +384,6 @@ pub mod caching {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
-    cfg_attr(
-        docsrs,
-        doc = "[etcd/README.md#keep-alive]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html#keep-alive"
-    ),
-    doc = "[etcd/README.md#keep-alive]: crate::guide::elsewhere#stores-etcd-readme-md",
     doc = "[examples/README.md]: crate::guide::elsewhere#examples-readme-md",
     doc = "[frameworks.md]: crate::guide::frameworks",
     doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
@@ -403,6 +399,8 @@ pub mod caching {}
     doc = "[upgrading.md]: crate::guide::upgrading",
     doc = "[upgrading.md#defaults-before-011]: crate::guide::upgrading#defaults-before-011",
     doc = "[upgrading.md#defaults-before-012]: crate::guide::upgrading#defaults-before-012",
+    doc = "[upgrading.md#from-0112]: crate::guide::upgrading#from-0112",
+    doc = "[upgrading.md#from-0113]: crate::guide::upgrading#from-0113",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
@@ -427,11 +425,6 @@ pub mod changelog {}
         doc = "[mainstay::grpc]: crate::guide::features"
     ),
     doc = "[mainstay::grpc]: crate::grpc",
-    cfg_attr(
-        not(feature = "grpc"),
-        doc = "[mainstay::grpc::ByCode]: crate::guide::features"
-    ),
-    doc = "[mainstay::grpc::ByCode]: crate::grpc::ByCode",
     cfg_attr(
         not(feature = "http"),
         doc = "[mainstay::http#a-clients-stack]: crate::guide::features"
@@ -638,6 +631,7 @@ pub mod features {}
     doc = "[README.md]: crate",
     doc = "[README.md#a-reqwest-client]: crate#a-reqwest-client",
     doc = "[any-service.md]: crate::guide::any_service",
+    doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
@@ -654,7 +648,6 @@ pub mod features {}
     doc = "[operations.md#warnings-about-the-set-up]: crate::guide::operations#warnings-about-the-set-up",
     doc = "[recipes.md#a-timeout-for-one-route]: crate::guide::recipes#a-timeout-for-one-route",
     doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
-    doc = "[servers.md]: crate::guide::servers",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[tracing.md]: crate::guide::tracing",
     doc = ""
@@ -715,6 +708,7 @@ pub mod frameworks {}
     doc = "[mainstay::timeout#a-stalled-tonic-channel]: crate::timeout#a-stalled-tonic-channel",
     doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
     doc = "[timeout.md]: crate::guide::timeout",
+    doc = "[timeout.md#how-do-i]: crate::guide::timeout#how-do-i",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/grpc.md"))]
@@ -726,6 +720,7 @@ pub mod grpc {}
     doc = "[any-service.md#duplicates]: crate::guide::any_service#duplicates",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[errors.md#was-the-service-down]: crate::guide::errors#was-the-service-down",
+    doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[grpc.md]: crate::guide::grpc",
     cfg_attr(
         not(feature = "http"),
@@ -786,7 +781,6 @@ pub mod grpc {}
     ),
     doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
     doc = "[retry.md]: crate::guide::retry",
-    doc = "[servers.md#idempotency-keys]: crate::guide::servers#idempotency-keys",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
     doc = ""
@@ -1042,6 +1036,7 @@ pub mod releasing {}
         doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::guide::features"
     ),
     doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::retry::RetryLayer::retry_statuses",
+    doc = "[measurements/figures.md#generated]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[measurements/figures.md#where-mainstay-loses]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
@@ -1114,6 +1109,7 @@ pub mod security {}
     doc = "",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
+    doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
@@ -1264,6 +1260,7 @@ pub mod tracing {}
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[servers.md#the-order]: crate::guide::servers#the-order",
+    doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/troubleshooting.md"))]
@@ -1277,8 +1274,15 @@ pub mod troubleshooting {}
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
     doc = "[batching.md]: crate::guide::batching",
     doc = "[caching.md]: crate::guide::caching",
+    doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[coordination.md]: crate::guide::coordination",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/README.md#keep-alive]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html#keep-alive"
+    ),
+    doc = "[etcd/README.md#keep-alive]: crate::guide::elsewhere#stores-etcd-readme-md",
     doc = "[features.md#one-copy-of-metrics]: crate::guide::features#one-copy-of-metrics",
+    doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
     doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
     doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::bulkhead::BulkheadLayer;
 use mainstay::grpc::{self, IdempotentMethods};
+use mainstay::http::ReadBody;
+use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::retry::RetryLayer;
 use mainstay::stack::{Stack, TonicChannel};
 use mainstay::timeout::TimeoutLayer;
@@ -20,7 +22,7 @@ use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Status};
 use tower::Layer as _;
 use tower::load_shed::LoadShedLayer;
-use tower::util::MapResponseLayer;
+use tower::util::{MapRequestLayer, MapResponseLayer};
 
 use super::connection::connection;
 use super::tonic_fixtures::{Kit, KitClient, one};
@@ -139,6 +141,40 @@ async fn interceptor_wraps_a_server_stack() {
     let stack = Stack::grpc_server("kit").build().unwrap();
     let service = InterceptedService::new(stack.named_layer(kit(0).0), authenticate);
     assert_authenticates_and_times_out(serve(Routes::new(service))).await;
+}
+
+/// The lines for tonic of "In an existing app", in `docs/first-steps.md`.
+#[tokio::test(start_paused = true)]
+async fn replay_needs_a_token_and_a_new_token_runs() {
+    let line = "InterceptedService::new(stack.named_layer(service), authenticate)";
+    assert!(include_str!("../../docs/first-steps.md").contains(line));
+    let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
+    let keys = IdempotencyLayer::grpc("kit", IdempotencyConfig::at_most_once(), store);
+    let stack = Stack::grpc_server("kit").idempotency(keys.unwrap().single_tenant());
+    let stack = stack.build().unwrap();
+    let (service, calls) = kit(0);
+    // A generated server takes any body.
+    let any_body = |request: http::Request<ReadBody<Body>>| request.map(Body::new);
+    let service = MapRequestLayer::new(any_body).named_layer(service);
+    let service = InterceptedService::new(stack.named_layer(service), authenticate);
+    let channel = serve(Routes::new(service));
+
+    for has_token in [false, true, true, false] {
+        let metadata = move |mut request: Request<()>| {
+            let key = "order-1".parse().unwrap();
+            request.metadata_mut().insert("idempotency-key", key);
+            if has_token {
+                add_token(request)
+            } else {
+                Ok(request)
+            }
+        };
+        let mut client = KitClient::new(InterceptedService::new(channel.clone(), metadata));
+        let result = client.unary(SET, Bytes::new()).await;
+        let expected = (!has_token).then_some(Code::Unauthenticated);
+        assert_eq!(result.err().map(|status| status.code()), expected);
+    }
+    assert_eq!(calls.load(SeqCst), 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,9 +12,10 @@ const PAGES: [(&str, &str); 3] = [
 
 /// Each section of these pages is a program of its own. Its file has the name of its heading, after
 /// the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 4] = [
+const PAGES_BY_SECTION: [(&str, &str); 5] = [
     ("", "../../docs/recipes.md"),
     ("clients-", "../../docs/clients.md"),
+    ("first-steps-", "../../docs/first-steps.md"),
     ("migrating-", "../../docs/migrating.md"),
     ("servers-", "../../docs/servers.md"),
 ];

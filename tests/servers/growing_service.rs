@@ -22,6 +22,8 @@ use mainstay::timeout::TimeoutLayer;
 use mainstay::{Error, Kind, Rejection, StackError as _};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
+use tonic::service::{LayerExt as _, Routes};
+use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tower::{Layer as _, ServiceBuilder, ServiceExt as _};
 
 use crate::support::{MS, SECOND};
@@ -306,6 +308,15 @@ async fn inner_stack_retries_only_with_nested_retry() {
         client.oneshot(get_request("/")).await.unwrap();
         assert_eq!(runs.take(), attempts);
     }
+}
+
+// Row: a stack around one tonic service
+#[tokio::test(start_paused = true)]
+async fn named_layer_keeps_the_route_of_a_tonic_service() {
+    let (_, service) = tonic_health::server::health_reporter();
+    let stack = Stack::grpc_server("api").build().unwrap();
+    let mut client = HealthClient::new(Routes::new(stack.named_layer(service)));
+    client.check(HealthCheckRequest::default()).await.unwrap();
 }
 
 // Row: let calls wait for the bulkhead

@@ -19,6 +19,15 @@ mod downloads {
     ));
 }
 
+mod existing_app {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/first-steps-in-an-existing-app.rs"
+    ));
+}
+
 mod merging {
     mod network;
     mod tests;

@@ -3,33 +3,24 @@ use axum::{body::Body, extract::Request};
 use super::app;
 use crate::handlers::{request, routes, send};
 
-fn with_token(path: &str) -> Request {
-    let request = Request::get(path)
-        .header("authorization", "Bearer acme-token")
-        .header("accept-encoding", "gzip");
-    request.body(Body::empty()).unwrap()
-}
-
 #[tokio::test(start_paused = true)]
-async fn each_response_passes_cors_and_compression() {
+async fn responses_and_rejections_are_compressed() {
     let app = app(routes()).unwrap();
-    for (request, status) in [
-        (with_token("/ok"), 200),
-        (with_token("/hang"), 504),
-        (request("/ok"), 401),
-    ] {
-        let response = send(&app, request).await;
+    for (path, status) in [("/ok", 200), ("/hang", 504)] {
+        let request = Request::get(path).header("accept-encoding", "gzip");
+        let response = send(&app, request.body(Body::empty()).unwrap()).await;
         assert_eq!(response.status(), status);
-        assert_eq!(response.headers()["access-control-allow-origin"], "*");
-        let is_compressed = response.headers().contains_key("content-encoding");
-        assert_eq!(is_compressed, status != 401);
+        assert_eq!(response.headers()["content-encoding"], "gzip");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn preflight_and_health_check_need_no_token() {
+async fn health_check_is_outside_the_stack() {
     let app = app(routes()).unwrap();
-    let preflight = Request::options("/ok").body(Body::empty()).unwrap();
-    assert_eq!(send(&app, preflight).await.status(), 200);
-    assert_eq!(send(&app, request("/health")).await.status(), 200);
+    for (path, status) in [("/ok", 504), ("/health", 200)] {
+        let mut expired = request(path);
+        let headers = expired.headers_mut();
+        headers.insert("x-request-timeout-ms", 0.into());
+        assert_eq!(send(&app, expired).await.status(), status);
+    }
 }
