@@ -6,6 +6,7 @@
 Each name in SOURCES stands for the output of one command. The steps in steps.sh run these commands.
 """
 
+import csv
 import re
 import sys
 from collections.abc import Callable, Iterator
@@ -116,6 +117,15 @@ def repair(output: str) -> Iterator[Quote]:
     yield Quote("measurements/stores.md", f"a median of {median:,.0f} hashes and tags, and at most {most:,.0f}")
 
 
+def retried_timeouts(output: str) -> Iterator[Quote]:
+    """Reads `generated.csv` of the figures, which has the loss of each client in each scenario."""
+    default = "mainstay with `Preset::Batch`"
+    rows = csv.DictReader(output.splitlines())
+    gains = [float(row[default]) - float(row[f"{default}, and no retry after a timeout"]) for row in rows]
+    yield Quote("retry.md", f"two points in {sum(gain > 2 for gain in gains)}, by up to {max(gains):.0f}")
+    yield Quote("retry.md", f"two points in {sum(gain < -2 for gain in gains)}, by up to {-min(gains):.0f}")
+
+
 def routes(output: str) -> Iterator[Quote]:
     for row in printed(r"^\| .* % \|$", output):
         yield Quote("decisions/breaker.md", row[0])
@@ -139,6 +149,7 @@ SOURCES: dict[str, Callable[[str], Iterator[Quote]]] = {
     "recovery": recovery,
     "register": register,
     "repair": repair,
+    "retried-timeouts": retried_timeouts,
     "routes": routes,
     "switch": switch,
 }

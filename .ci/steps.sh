@@ -513,6 +513,7 @@ step_figures() {
         echo "a figure is stale; run \`cargo run --profile plain -- $name\` in benches/figures, and check the text that quotes it"
         return 1
     }
+    [ ! -e "$drawn/figures/generated.csv" ] || python3 .ci/quoted.py retried-timeouts "$drawn/figures/generated.csv"
 }
 
 # The simulated figures that tests and examples print. `simulations` and `linearizability` check their own.

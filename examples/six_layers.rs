@@ -1,5 +1,11 @@
-//! All six layers around one axum router. It needs the feature `idempotency`, and its paused clock
-//! needs tokio's feature `test-util`. `cargo run --example six_layers` prints:
+//! All six layers around one axum router.
+//!
+//! **For a whole server, use `Stack::server` instead.** A retry and a breaker fit only routes that
+//! share one dependency. Here, one broken route or a few slow uploads open the circuit for all
+//! routes, and the retry waits for a route's own `Retry-After`.
+//!
+//! It needs the feature `idempotency`, and its paused clock needs tokio's feature `test-util`.
+//! `cargo run --example six_layers` prints:
 //!
 //! ```text
 //! trace context:
@@ -40,7 +46,8 @@ use tower::{BoxError, ServiceExt};
 const SECOND: Duration = Duration::from_secs(1);
 
 fn app() -> Result<Router, BoxError> {
-    // These limits are small, so that a few requests reach them.
+    // These limits are small, so that a few requests reach them. In production, start with
+    // `BreakerConfig::default()`, which opens only for an outage.
     let breaker = BreakerConfig::textbook(60 * SECOND).consecutive_failures(NonZeroU32::new(3));
     // This store loses its keys in a restart. `docs/idempotency.md` lists the other stores.
     let store = MemoryStore::new(MemoryStoreConfig::default())?;

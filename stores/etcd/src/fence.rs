@@ -44,6 +44,8 @@ impl Fence {
     /// response shows whether they were met. Its header has the revision, as that of a plain
     /// transaction has.
     ///
+    /// With etcd's default limit, `txn` may have 126 operations instead of 128.
+    ///
     /// # Errors
     /// See [`FenceError`]. After one ttl without a response, the result is unknown.
     ///

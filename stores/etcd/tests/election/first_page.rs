@@ -19,7 +19,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let options = ConnectOptions::new()
         .with_connect_timeout(Duration::from_secs(1))
         // Replaces connections that stop responding.
-        .with_keep_alive(Duration::from_secs(2), Duration::from_secs(1));
+        .with_keep_alive(Duration::from_secs(2), Duration::from_secs(1))
+        .with_keep_alive_while_idle(false);
     let client =
         Client::connect(endpoints.split(',').collect::<Vec<_>>(), Some(options)).await?;
     let election = mainstay_etcd::election("invoices", client)?;
