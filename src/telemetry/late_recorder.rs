@@ -3,7 +3,10 @@
 //! The layer does not start to use that recorder, because the recorder may send through the layer.
 //! Each send would then cause the next one. `docs/decisions/telemetry.md` has the cases.
 
+use std::thread;
+
 use metrics::Key;
+use tokio::runtime::Handle;
 
 use crate::sync::{Number, Toggle};
 
@@ -49,11 +52,23 @@ impl Search {
         }
         if is_found && shared::mark_warned(family) {
             let name = shared::name(key).unwrap_or_default();
-            warning(
-                &Labels::new(self.layer, name.into()),
-                "a layer exports no metrics, because it was created before the metrics recorder",
-                format_args!("install the recorder before you build stacks, layers and stores"),
-            );
+            warn_later(Labels::new(self.layer, name.into()));
         }
+    }
+}
+
+/// Logs outside of the current call. A recorder or a log writer may have made that call under its
+/// own lock, which the subscriber may need too.
+fn warn_later(labels: Labels) {
+    let warn = move || {
+        warning(
+            &labels,
+            "a layer exports no metrics, because it was created before the metrics recorder",
+            format_args!("install the recorder before you build stacks, layers and stores"),
+        );
+    };
+    match Handle::try_current() {
+        Ok(runtime) => drop(runtime.spawn(async move { warn() })),
+        Err(_) => drop(thread::Builder::new().spawn(warn)),
     }
 }

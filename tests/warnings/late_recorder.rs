@@ -14,6 +14,7 @@ use metrics::{
 };
 use metrics_exporter_prometheus::PrometheusBuilder;
 use tokio::sync::mpsc;
+use tokio::task::yield_now;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer as _, Service as _, ServiceExt as _, service_fn};
 
@@ -30,6 +31,8 @@ async fn call(stack: &FunctionStack, times: u32) {
     for _ in 0..times {
         stack.run(|| async { io::Result::Ok(()) }).await.unwrap();
     }
+    // A task logs the warning.
+    yield_now().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -42,6 +45,7 @@ async fn first_call_of_an_early_server_stack_warns_once() {
     assert_silent(&events);
     for _ in 0..200 {
         assert_eq!(send(&app, Request::get("/")).await, 200);
+        yield_now().await;
         assert_warned(&events, TEXTS);
     }
     assert_eq!(recorder.handle().render(), "");
@@ -76,7 +80,20 @@ async fn later_stack_and_unused_early_stack_are_silent() {
     let _current = metrics::set_default_local_recorder(&recorder);
     call(&stack("shop"), 200).await;
     drop(unused);
+    yield_now().await;
     assert_silent(&events);
+}
+
+/// A recorder or a log writer can hold its lock during the call.
+#[tokio::test(start_paused = true)]
+async fn warning_is_logged_outside_of_the_call() {
+    let (events, early) = (Events::capture(), stack("early"));
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _current = metrics::set_default_local_recorder(&recorder);
+    early.run(|| async { io::Result::Ok(()) }).await.unwrap();
+    assert_silent(&events);
+    yield_now().await;
+    assert_warned(&events, TEXTS);
 }
 
 #[test]
