@@ -249,10 +249,12 @@ impl<T: Store + Clone> Server<T> {
     /// Waits for running handlers before it stops the server.
     pub(crate) async fn stop(mut self) -> Result<(), BoxError> {
         let process = self.process.as_ref();
-        if let Some(handle) = process.and_then(|process| process.handle.as_ref()) {
-            if handle.drain(Deadline::within(DRAIN)).await > 0 {
-                return Err("some handlers did not end in time".into());
-            }
+        let unfinished = match process.and_then(|process| process.handle.as_ref()) {
+            Some(handle) => handle.drain(Deadline::within(DRAIN)).await,
+            None => 0,
+        };
+        if unfinished > 0 {
+            return Err("some handlers did not end in time".into());
         }
         self.kill().await
     }

@@ -212,7 +212,7 @@ impl Broker {
         consumer.clone().oneshot(event.clone()).await?;
         consumer.clone().oneshot(event).await?;
         // After an error, the relay sends the event again.
-        if mainstay::Rng::thread().bits() % 10 == 0 {
+        if mainstay::Rng::thread().bits().is_multiple_of(10) {
             return Err("the acknowledgement was lost".into());
         }
         Ok(())

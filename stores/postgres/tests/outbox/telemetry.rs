@@ -105,7 +105,7 @@ async fn relay_warns_once_of_a_later_recorder() {
                 eventually(async || fixture.count("messages", "true").await == 0).await;
             }
         };
-        relay.run(deliver_two).await;
+        Box::pin(relay.run(deliver_two)).await;
     }
     let warnings = events.warnings_with("created before the metrics recorder");
     assert_eq!(warnings.len(), 1, "{warnings:?}");
