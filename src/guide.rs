@@ -1040,7 +1040,6 @@ pub mod releasing {}
     doc = "[measurements/figures.md#where-mainstay-loses]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
-    doc = "[tracing.md]: crate::guide::tracing",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/retry.md"))]

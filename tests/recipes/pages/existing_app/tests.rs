@@ -130,6 +130,12 @@ async fn replay_needs_a_token_and_a_new_token_runs() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn keyed_post_to_an_unknown_path_gets_404() {
+    let response = Shop::new(SECOND).send("POST", "/typo", TOKEN).await;
+    assert_eq!(response.status(), 404);
+}
+
+#[tokio::test(start_paused = true)]
 async fn own_timeout_lets_a_keyed_handler_finish() {
     let shop = Shop::new(12 * SECOND);
     assert_eq!(shop.order(TOKEN).await, 408);
