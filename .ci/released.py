@@ -59,7 +59,7 @@ WITH_TESTS = VERSIONS[-2:]
 # These come from the released commit, if it has them. Some tests read a page.
 TAKEN = re.compile(
     r"examples/(?!\w+/Cargo\.)|tests/(?!\w+/Cargo\.)|docs/(settings\.toml|stacks\.)"
-    r"|docs/(caching|clients|coordination|recipes|scheduled-jobs|tracing)\.md|stores/\w+/README\.md"
+    r"|docs/(caching|clients|coordination|first-steps|recipes|scheduled-jobs|tracing)\.md|stores/\w+/README\.md"
     r"|interop/src/|(stores|crates)/[^/]+/(tests|examples)/|stores/(kit|examples)/src/"
 )
 # `lints` (`house` until 0.1.6) reads the sources, and `compile_fail` the messages of the compiler. `cost` measures one
