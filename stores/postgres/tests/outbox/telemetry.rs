@@ -102,7 +102,7 @@ async fn relay_warns_once_of_a_later_recorder() {
         let deliver_two = async {
             for _ in 0..2 {
                 fixture.commit([Message::new("t", "good")]).await;
-                eventually(async || fixture.count("messages", "true").await == 0).await;
+                eventually(async || fixture.count("messages", "state = 0").await == 0).await;
             }
         };
         Box::pin(relay.run(deliver_two)).await;
