@@ -10,7 +10,7 @@ In place of a version, `newest` names the last release. Without a version, all r
 
 Programs that were written for a released commit must keep working. This script copies the present workspace, and
 replaces its examples and integration tests with those of the commit. The copy has the present manifests, so the
-dependencies are not built again. Two files are changed in one line each: see MENDS.
+dependencies are not built again. Three files are changed in one line each: see MENDS.
 
 Integration tests use only the public API, so all of them must pass, except those that read the repository itself
 (NOT_API). If the old result of a test was wrong, or a default has changed, the test is listed in
@@ -89,6 +89,8 @@ MENDS = [
     ("examples/soak/client.rs", ".probes(PROBES_MAX);", ".probes(PROBES_MAX).probe_lease(OPEN_BASE);"),
     # A node of Redis Cluster also listens 10,000 higher, where a connection may have taken the port.
     ("stores/kit/src/server.rs", "10_000..32_000;", "10_000..20_000;"),
+    # The late reply to a read starts a repair, which can restore a row that the test has just deleted.
+    ("stores/postgres/tests/register/store.rs", "Config::default();", "Config::default().read(stores.len());"),
 ]
 
 

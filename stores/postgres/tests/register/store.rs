@@ -18,7 +18,8 @@ const ONE: ReplicaId = ReplicaId(1);
 
 fn register(stores: &[RegisterStore]) -> Register {
     let replica = |store: &RegisterStore| (store.id(), ReplicaService::new(store.clone()));
-    let config = RegisterConfig::default();
+    // A late reply starts a repair in the background, which would race with the test's own SQL.
+    let config = RegisterConfig::default().read(stores.len());
     Register::new("flags", stores.iter().map(replica), config).unwrap()
 }
 
