@@ -11,6 +11,8 @@ source .ci/exact.sh
 export CC_aarch64_unknown_linux_gnu=aarch64-linux-gnu-gcc
 export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc
 export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUNNER='qemu-aarch64 -L /usr/aarch64-linux-gnu'
+# No test starts a process here, so the tests of file locks need no process of their own.
+export MAINSTAY_OWN_PROCESS=1
 
 [ $# -gt 0 ] || set -- --lib --test={timeout,retry,breaker,bulkhead,idempotency,trace,coordination}
 

@@ -45,6 +45,11 @@ async fn quorum_passes_all_cases() {
 async fn folder_passes_the_cases_without_expiry() {
     use mainstay::coordination::FolderLease;
 
+    use crate::support::passes_in_own_process;
+
+    if passes_in_own_process("conformance::folder_passes_the_cases_without_expiry") {
+        return;
+    }
     let folder = crate::folder::Folder::new();
     let open = |resource: &str, _| FolderLease::new(resource.to_owned(), &folder.0).unwrap();
     check(open).await.unwrap();

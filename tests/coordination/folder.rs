@@ -20,6 +20,9 @@ use crate::fixtures::token;
 use crate::support::passes_in_own_process;
 
 /// A temporary folder that is removed when it is dropped.
+///
+/// A test that locks a file needs [`passes_in_own_process`]. Other tests start child processes,
+/// and a child shares all file locks until it calls `exec`. A released lock would still look taken.
 pub(crate) struct Folder(pub(crate) PathBuf);
 
 impl Folder {
@@ -45,6 +48,9 @@ impl Drop for Folder {
 
 #[tokio::test(start_paused = true)]
 async fn one_process_leads_and_tokens_grow_across_restarts() {
+    if passes_in_own_process("folder::one_process_leads_and_tokens_grow_across_restarts") {
+        return;
+    }
     let folder = Folder::new();
     let mut first = folder.lease();
     assert_eq!(first.acquire(None).await.unwrap().token, token(1));
@@ -75,6 +81,9 @@ async fn one_process_leads_and_tokens_grow_across_restarts() {
 
 #[tokio::test(start_paused = true)]
 async fn largest_token_exhausts_the_lease() {
+    if passes_in_own_process("folder::largest_token_exhausts_the_lease") {
+        return;
+    }
     let folder = Folder::new();
     let last = folder.lease().acquire(Some(token(u64::MAX))).await;
     assert!(matches!(last, Err(AcquireError::Exhausted)), "{last:?}");
@@ -83,6 +92,9 @@ async fn largest_token_exhausts_the_lease() {
 
 #[tokio::test(start_paused = true)]
 async fn removed_folder_ends_the_lease() {
+    if passes_in_own_process("folder::removed_folder_ends_the_lease") {
+        return;
+    }
     let folder = Folder::new();
     let (mut first, mut second) = (folder.lease(), folder.lease());
     first.acquire(None).await.unwrap();
@@ -95,6 +107,9 @@ async fn removed_folder_ends_the_lease() {
 
 #[tokio::test(start_paused = true)]
 async fn damaged_token_file_is_reported_as_the_cause() {
+    if passes_in_own_process("folder::damaged_token_file_is_reported_as_the_cause") {
+        return;
+    }
     let folder = Folder::new();
     let mut lease = folder.lease();
     fs::write(folder.0.join("invoices/tokens"), b"").unwrap();
@@ -112,6 +127,9 @@ async fn damaged_token_file_is_reported_as_the_cause() {
 
 #[tokio::test]
 async fn damaged_token_file_fails_at_once() {
+    if passes_in_own_process("folder::damaged_token_file_fails_at_once") {
+        return;
+    }
     let folder = Folder::new();
     folder.lease().acquire(None).await.unwrap();
     let path = folder.0.join("invoices/tokens");
@@ -225,7 +243,8 @@ async fn relative_folder_works_below_a_private_folder() {
 
 #[tokio::test]
 async fn missing_permission_fails_at_once() {
-    if passes_as_another_user("folder::missing_permission_fails_at_once") {
+    let name = "folder::missing_permission_fails_at_once";
+    if passes_in_own_process(name) || passes_as_another_user(name) {
         return;
     }
     let in_folder = |folder: &Path| LeaderElection::in_folder("invoices", folder).map(drop);
@@ -265,6 +284,9 @@ async fn missing_permission_fails_at_once() {
 
 #[tokio::test(start_paused = true)]
 async fn new_process_leaves_the_leader_and_its_files_alone() {
+    if passes_in_own_process("folder::new_process_leaves_the_leader_and_its_files_alone") {
+        return;
+    }
     let folder = Folder::new();
     let mut leader = folder.lease();
     leader.acquire(None).await.unwrap();
@@ -302,6 +324,9 @@ impl Drop for Leader {
 
 #[tokio::test]
 async fn next_process_leads_at_once_after_a_kill() {
+    if passes_in_own_process("folder::next_process_leads_at_once_after_a_kill") {
+        return;
+    }
     let folder = Folder::new();
     let child = Command::new(std::env::current_exe().unwrap())
         .args([

@@ -8,7 +8,7 @@ use tokio::time::{Instant, advance, sleep};
 
 #[cfg(unix)]
 use super::folder::Folder;
-use crate::support::SECOND;
+use crate::support::{SECOND, passes_in_own_process};
 
 /// Two candidates for one lock. The folder is removed with the test.
 struct Pair {
@@ -41,6 +41,9 @@ fn pairs() -> Vec<Pair> {
 
 #[tokio::test(start_paused = true)]
 async fn contenders_take_turns() {
+    if passes_in_own_process("forms::contenders_take_turns") {
+        return;
+    }
     for pair in pairs() {
         let seen = Mutex::new(Vec::new());
         let job = |term: Term| {
@@ -59,6 +62,9 @@ async fn contenders_take_turns() {
 
 #[tokio::test(start_paused = true)]
 async fn short_job_runs_on_one_candidate() {
+    if passes_in_own_process("forms::short_job_runs_on_one_candidate") {
+        return;
+    }
     for pair in pairs() {
         let job = |_| sleep(SECOND / 100);
         let hold = 30 * SECOND;
@@ -75,6 +81,9 @@ async fn short_job_runs_on_one_candidate() {
 
 #[tokio::test(start_paused = true)]
 async fn panic_in_job_releases_lock() {
+    if passes_in_own_process("forms::panic_in_job_releases_lock") {
+        return;
+    }
     for pair in pairs() {
         let one = pair.one.clone();
         let job = async move { one.lead::<(), _>(|_| async { panic!("on purpose") }).await };
@@ -88,6 +97,9 @@ async fn panic_in_job_releases_lock() {
 
 #[tokio::test(start_paused = true)]
 async fn lost_lease_restarts_job() {
+    if passes_in_own_process("forms::lost_lease_restarts_job") {
+        return;
+    }
     for pair in pairs() {
         let mut terms = Vec::new();
         let job = |term: Term| {
@@ -117,6 +129,9 @@ async fn lost_lease_restarts_job() {
 
 #[tokio::test(start_paused = true)]
 async fn shutdown_frees_the_lock() {
+    if passes_in_own_process("forms::shutdown_frees_the_lock") {
+        return;
+    }
     for pair in pairs() {
         let one = pair.one.clone();
         let leading = tokio::spawn(async move { one.lead(|_| pending::<()>()).await });

@@ -4,7 +4,7 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use crate::folder::Folder;
-use crate::support::SECOND;
+use crate::support::{SECOND, passes_in_own_process};
 
 include!("among_page.rs");
 
@@ -17,6 +17,9 @@ fn page_has_the_tested_code() {
 // `among` reads the real clock, so this test asserts only the order of the terms.
 #[tokio::test]
 async fn two_of_three_nodes_lead_in_turn_over_http() {
+    if passes_in_own_process("quorum::among::two_of_three_nodes_lead_in_turn_over_http") {
+        return;
+    }
     let bind = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
     let listeners = [bind().await, bind().await, bind().await];
     let addresses = listeners
