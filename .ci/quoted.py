@@ -122,8 +122,9 @@ def retried_timeouts(output: str) -> Iterator[Quote]:
     default = "mainstay with `Preset::Batch`"
     rows = csv.DictReader(output.splitlines())
     gains = [float(row[default]) - float(row[f"{default}, and no retry after a timeout"]) for row in rows]
-    yield Quote("retry.md", f"two points in {sum(gain > 2 for gain in gains)}, by up to {max(gains):.0f}")
-    yield Quote("retry.md", f"two points in {sum(gain < -2 for gain in gains)}, by up to {-min(gains):.0f}")
+    page = "measurements/figures.md"
+    yield Quote(page, f"improves {sum(gain > 2 for gain in gains)} scenarios, by up to {max(gains):.0f} points")
+    yield Quote(page, f"harms {sum(gain < -2 for gain in gains)} scenarios, by up to {-min(gains):.0f} points")
 
 
 def routes(output: str) -> Iterator[Quote]:

@@ -186,6 +186,7 @@
     ),
     doc = "[mainstay::idempotency::RunOnce]: crate::idempotency::RunOnce",
     doc = "[retry.md]: crate::guide::retry",
+    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
@@ -395,12 +396,14 @@ pub mod caching {}
     ),
     doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
     doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
+    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[stability.md]: crate::guide::stability",
     doc = "[upgrading.md]: crate::guide::upgrading",
     doc = "[upgrading.md#defaults-before-011]: crate::guide::upgrading#defaults-before-011",
     doc = "[upgrading.md#defaults-before-012]: crate::guide::upgrading#defaults-before-012",
     doc = "[upgrading.md#from-0112]: crate::guide::upgrading#from-0112",
     doc = "[upgrading.md#from-0113]: crate::guide::upgrading#from-0113",
+    doc = "[upgrading.md#from-0114]: crate::guide::upgrading#from-0114",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
@@ -449,6 +452,7 @@ pub mod changelog {}
     doc = "[migrating.md#reqwest-retry]: crate::guide::migrating#reqwest-retry",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md]: crate::guide::retry",
+    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[timeout.md#how-do-i]: crate::guide::timeout#how-do-i",
@@ -630,7 +634,7 @@ pub mod features {}
     doc = "",
     doc = "[README.md]: crate",
     doc = "[README.md#a-reqwest-client]: crate#a-reqwest-client",
-    doc = "[any-service.md]: crate::guide::any_service",
+    doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
     doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
@@ -641,15 +645,22 @@ pub mod features {}
     doc = "[examples/quorum.rs]: crate::guide::elsewhere#examples-quorum-rs",
     doc = "[examples/six_layers.rs]: crate::guide::elsewhere#examples-six_layers-rs",
     doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[grpc.md#interceptors-and-other-layers]: crate::guide::grpc#interceptors-and-other-layers",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
     doc = "[limits.md]: crate::guide::limits",
     doc = "[limits.md#a-quota]: crate::guide::limits#a-quota",
+    doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
     doc = "[operations.md#warnings-about-the-set-up]: crate::guide::operations#warnings-about-the-set-up",
     doc = "[recipes.md#a-timeout-for-one-route]: crate::guide::recipes#a-timeout-for-one-route",
     doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
+    doc = "[servers.md]: crate::guide::servers",
+    doc = "[servers.md#idempotency-keys]: crate::guide::servers#idempotency-keys",
+    doc = "[servers.md#your-other-middleware]: crate::guide::servers#your-other-middleware",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[tracing.md]: crate::guide::tracing",
+    doc = "[tracing.md#messages-without-http]: crate::guide::tracing#messages-without-http",
+    doc = "[upgrading.md#from-0114]: crate::guide::upgrading#from-0114",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/first-steps.md"))]
@@ -720,7 +731,8 @@ pub mod grpc {}
     doc = "[any-service.md#duplicates]: crate::guide::any_service#duplicates",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[errors.md#was-the-service-down]: crate::guide::errors#was-the-service-down",
-    doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
+    doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
+    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[grpc.md]: crate::guide::grpc",
     cfg_attr(
         not(feature = "http"),
@@ -914,7 +926,7 @@ pub mod migrating {}
     ),
     doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
     doc = "[features.md#if-a-feature-is-missing]: crate::guide::features#if-a-feature-is-missing",
-    doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
+    doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
     doc = "[first-steps.md#when-the-service-grows]: crate::guide::first_steps#when-the-service-grows",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
     doc = "[mainstay::error::Kind]: crate::error::Kind",
@@ -940,7 +952,7 @@ pub mod migrating {}
     doc = "[mainstay::transport]: crate::transport",
     doc = "[measurements/recovery.md]: crate::guide::elsewhere#docs-measurements-recovery-md",
     doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
+    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[servers.md]: crate::guide::servers",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[settings.toml]: crate::guide::layer_settings",
@@ -1036,7 +1048,6 @@ pub mod releasing {}
         doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::guide::features"
     ),
     doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::retry::RetryLayer::retry_statuses",
-    doc = "[measurements/figures.md#generated]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[measurements/figures.md#where-mainstay-loses]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
@@ -1108,10 +1119,10 @@ pub mod security {}
     doc = "",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
+    doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
     doc = "[idempotency.md]: crate::guide::idempotency",
-    doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
     doc = "[idempotency.md#what-not-to-do]: crate::guide::idempotency#what-not-to-do",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
     cfg_attr(
@@ -1125,6 +1136,7 @@ pub mod security {}
     doc = "[status.md#websockets-and-spawned-tasks]: crate::guide::status#websockets-and-spawned-tasks",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
+    doc = "[troubleshooting.md#with-from_fn]: crate::guide::troubleshooting#with-from_fn",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/servers.md"))]
@@ -1237,6 +1249,7 @@ pub mod tracing {}
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
     doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
+    doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
     doc = "[frameworks.md]: crate::guide::frameworks",
     doc = "[frameworks.md#poem]: crate::guide::frameworks#poem",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
@@ -1280,7 +1293,9 @@ pub mod troubleshooting {}
     ),
     doc = "[etcd/README.md#keep-alive]: crate::guide::elsewhere#stores-etcd-readme-md",
     doc = "[features.md#one-copy-of-metrics]: crate::guide::features#one-copy-of-metrics",
+    doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
+    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
     doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
     doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
@@ -1289,6 +1304,15 @@ pub mod troubleshooting {}
         doc = "[mainstay::coordination::QuorumLease]: crate::guide::features"
     ),
     doc = "[mainstay::coordination::QuorumLease]: crate::coordination::QuorumLease",
+    cfg_attr(
+        not(feature = "http"),
+        doc = "[mainstay::http::KeyHeader#nested-routers]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "idempotency"),
+        doc = "[mainstay::http::KeyHeader#nested-routers]: crate::guide::features"
+    ),
+    doc = "[mainstay::http::KeyHeader#nested-routers]: crate::http::KeyHeader#nested-routers",
     doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
     cfg_attr(
@@ -1312,8 +1336,9 @@ pub mod troubleshooting {}
         doc = "[redis/README.md#a-cluster]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#a-cluster"
     ),
     doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
-    doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
+    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
+    doc = "[servers.md#your-other-middleware]: crate::guide::servers#your-other-middleware",
     doc = "[status.md]: crate::guide::status",
     doc = ""
 )]

@@ -52,6 +52,7 @@
 //! - A fetch has the trace and the priority of the call that started it. A refresh in the
 //!   background has at most [`Priority::Low`](crate::Priority::Low). If a fetch fails, its waiters
 //!   of a higher priority start a new one.
+//! - A fetch keeps OpenTelemetry's own context only if the call runs in an exported `tracing` span.
 //! - If a fetch's result cannot be shared, all waiters send their own requests at once. For the
 //!   next 10 s, calls for that key do not wait for each other.
 //! - A waiter gets a result within `stale_if_error` if the fetch fails, is rejected, or is still

@@ -38,8 +38,9 @@ use super::pushback::GRPC_RETRY_PUSHBACK_MS;
 /// If a service is known to return a code only before it starts to work, configure that:
 /// `.code(Code::Unavailable, Verdict::Release)`.
 ///
-/// Put authentication outside of the idempotency layer. `UNAUTHENTICATED` and `PERMISSION_DENIED`
-/// are stored like any other result, and would be replayed to a caller that has logged in since.
+/// Put authentication outside of the idempotency layer, or a replay skips it. `UNAUTHENTICATED` and
+/// `PERMISSION_DENIED` are also stored like any other result, and would be replayed to a caller
+/// that has logged in since.
 ///
 /// The default is derived from the layer's
 /// [`IdempotencyConfig`](crate::idempotency::IdempotencyConfig).

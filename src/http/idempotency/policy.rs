@@ -72,10 +72,14 @@ impl Verdict {
 /// [`Executed::No`](crate::Executed) into the extensions of its response.
 ///
 /// # Authentication
-/// A 401, 403, 407 or 412 is stored like any other response. It would be replayed to a caller that
-/// has logged in since. **Put authentication, permissions and preconditions outside of the
-/// idempotency layer.** If one of them must be inside, put `Executed::No` into the extensions of
-/// its response.
+/// **Check tokens and roles outside of the idempotency layer.** A replay skips an inner check, so a
+/// duplicate without a token would get the stored response. A 401, 403 or 407 is also stored like
+/// any other response, and would be replayed to a caller that has logged in since.
+/// `Executed::No` on such a response is no remedy: replays still skip the check, and the layer no
+/// longer warns of the 401.
+///
+/// A check of data that the handler changes, such as `If-Match`, belongs inside. Otherwise it would
+/// reject the duplicate of a success. Its 412 is stored, unless that response has `Executed::No`.
 ///
 /// # Other responses
 /// - A 4xx is stored. A corrected request has another fingerprint, so it is not a duplicate.
