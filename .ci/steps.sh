@@ -461,6 +461,17 @@ step_frameworks() {
     CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/frameworks tested cargo test --locked --quiet "$manifest"
 }
 
+# The table of middleware in docs/servers.md, with the real crates. They share no build with the other steps.
+step_middleware() {
+    local manifest=--manifest-path=tests/middleware/Cargo.toml
+    export CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/middleware
+    part fmt rustfmt
+    part clippy
+    cargo fmt "$manifest" --check
+    cargo clippy --locked --quiet "$manifest" --all-targets -- -D warnings
+    tested cargo test --locked --quiet "$manifest"
+}
+
 step_seeds() {
     local file tests=()
     export MAINSTAY_THOROUGH=1

@@ -32,6 +32,7 @@ jobs:
           - fuzz
           - kubernetes
           - linearizability
+          - middleware
           - msrv-others
           - mutants
           - newest-dependencies
