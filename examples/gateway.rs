@@ -41,9 +41,11 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use mainstay::ConfigError;
 use mainstay::deadline::DeadlineClientConfig;
 use mainstay::http::{ReplayBody, RespondLayer};
+use mainstay::retry::RetryLayer;
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
+use mainstay::trace::Boundary;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use tokio::net::TcpListener;
 use tower::util::BoxCloneSyncService;
@@ -78,7 +80,11 @@ async fn main() -> Result<(), BoxError> {
     }
 
     // The stack also removes `x-request-priority`, which any caller could set.
-    let entrance = Stack::server("gateway").registry(&registry).build()?;
+    let entrance = Stack::server("gateway")
+        // Otherwise a caller could choose the trace id, and force every request to be sampled.
+        .map_trace(|trace| trace.boundary(Boundary::Restart))
+        .registry(&registry)
+        .build()?;
     let public = services.layer(entrance);
     let private = Router::new()
         .nest("/status", health.router())
@@ -128,8 +134,12 @@ fn service(
 ) -> Result<BoxCloneSyncService<Request, Response, Infallible>, ConfigError> {
     let stack = Stack::client(name)
         .timeout(Duration::from_secs(2))
+        // A caller's idempotency key would permit retries of a POST.
+        // Remove this line only if the service checks idempotency keys.
+        .map_retry(RetryLayer::ignore_keys)
         .replay_bodies() // uploads are streamed, and can still be sent again
         .trace()
+        // Remove this line if the service sends event streams: it would end them at the deadline.
         .send_deadline(DeadlineClientConfig::default())
         .registry(registry)
         .build()?;

@@ -1,12 +1,20 @@
-//! The short examples print the output that their first comment shows.
+//! The short examples print the output that their first comment shows, and the gateway does not
+//! trust its callers' headers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
+use std::process::Stdio;
+use std::sync::LazyLock;
 use std::time::Duration;
 
+use axum::Router;
+use http::{HeaderMap, Method, StatusCode};
 use serde_json::Value;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::net::TcpListener;
 use tokio::process::Command;
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 #[path = "support/cargo.rs"]
@@ -23,10 +31,12 @@ const SHORT: [&str; 8] = [
     "quorum",
 ];
 
-/// Returns the program of each short example. A plain `cargo test` has already built them with this
-/// profile, but `cargo test --test examples` has not.
+static PROGRAMS: LazyLock<BTreeMap<String, PathBuf>> = LazyLock::new(programs);
+
+/// Returns the program of each tested example. A plain `cargo test` has already built them with
+/// this profile, but `cargo test --test examples` has not.
 fn programs() -> BTreeMap<String, PathBuf> {
-    let mut arguments = vec!["build", "--profile=test"];
+    let mut arguments = vec!["build", "--profile=test", "--example=gateway"];
     arguments.extend(SHORT.into_iter().flat_map(|name| ["--example", name]));
     let program = |message: &Value| {
         let name = message["target"]["name"].as_str()?;
@@ -59,9 +69,8 @@ fn without_span_ids(output: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn short_examples_print_their_documented_output() {
-    let programs = programs();
     for name in SHORT {
-        let run = Command::new(&programs[name]).kill_on_drop(true).output();
+        let run = Command::new(&PROGRAMS[name]).kill_on_drop(true).output();
         let Ok(output) = timeout(Duration::from_secs(120), run).await else {
             panic!("the example {name} hangs");
         };
@@ -84,4 +93,60 @@ fn readme_lists_every_example() {
             assert!(is_listed, "examples/README.md lacks {name}");
         }
     }
+}
+
+/// Sends one request through the gateway, to a service that always fails. Returns the headers of
+/// each attempt that reached the service.
+async fn forwarded_attempts(method: Method, header: &str, value: &str) -> Vec<HeaderMap> {
+    let (sender, mut attempts) = mpsc::unbounded_channel();
+    let service = Router::new().fallback(async move |headers: HeaderMap| {
+        sender.send(headers).unwrap();
+        StatusCode::BAD_GATEWAY
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(axum::serve(listener, service).into_future());
+
+    let mut gateway = Command::new(&PROGRAMS["gateway"])
+        .args(["--port", "0", "--private-port", "0"])
+        .arg(format!("shop={address}"))
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(gateway.stdout.take().unwrap()).lines();
+    let url = loop {
+        let line = lines.next_line().await.unwrap().expect("the gateway ended");
+        if let Some(origin) = line.strip_prefix("listening on ") {
+            break format!("{origin}/shop/orders");
+        }
+    };
+
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let request = client.request(method, url).header(header, value);
+    let response = request.send().await.unwrap();
+    assert!(response.status().is_server_error(), "{response:?}");
+    std::iter::from_fn(|| attempts.try_recv().ok()).collect()
+}
+
+#[tokio::test]
+async fn gateway_sends_a_failing_post_with_a_key_once() {
+    let attempts = forwarded_attempts(Method::POST, "idempotency-key", "order-7").await;
+    assert_eq!(attempts.len(), 1);
+    assert_eq!(attempts[0]["idempotency-key"], "order-7");
+}
+
+#[tokio::test]
+async fn gateway_retries_a_failing_get_with_a_key() {
+    let attempts = forwarded_attempts(Method::GET, "idempotency-key", "order-7").await;
+    assert_eq!(attempts.len(), 3);
+}
+
+#[tokio::test]
+async fn gateway_replaces_the_trace_of_its_caller() {
+    let trace_id = "0af7651916cd43dd8448eb211c80319c";
+    let caller = format!("00-{trace_id}-b7ad6b7169203331-01");
+    let attempts = forwarded_attempts(Method::POST, "traceparent", &caller).await;
+    let forwarded = attempts[0]["traceparent"].to_str().unwrap();
+    assert!(!forwarded.contains(trace_id), "{forwarded}");
 }
