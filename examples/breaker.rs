@@ -35,6 +35,7 @@ async fn query(second: u64) -> io::Result<()> {
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn main() -> Result<(), ConfigError> {
     // Open for 5 seconds after 3 consecutive failures. The default settings need more calls.
+    // If a call can hang, add a timeout inside this breaker: it does not count cancelled calls.
     let open_duration = Duration::from_secs(5);
     let config = BreakerConfig::textbook(open_duration).consecutive_failures(NonZeroU32::new(3));
     let breaker = BreakerLayer::new("stock", config)?;

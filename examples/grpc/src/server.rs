@@ -55,7 +55,8 @@ pub fn start(shutdown: Shutdown, listen: SocketAddr) -> Result<(Shutdown, Socket
         let stock = stack.named_layer(StockServer::new(Shelf::new(stop.clone())));
         Server::builder()
             .add_service(probes)
-            .add_service(InterceptedService::new(stock, authenticate)) // outside of the stack
+            // Outside of the stack. `with_interceptor` would be inside, where duplicates skip it.
+            .add_service(InterceptedService::new(stock, authenticate))
             .serve_with_incoming_shutdown(incoming, stop)
             .await
     });

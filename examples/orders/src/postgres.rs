@@ -43,6 +43,8 @@ pub(crate) async fn run(service: Service, url: &str) -> Result<(), BoxError> {
     database.migrate_sagas().await?;
     pool.execute(include_str!("../schema.sql")).await?;
 
+    // The store shares the handlers' pool, so a long wait for it causes a 503 or a second run. The
+    // saga makes both harmless. For other handlers, give the store a separate pool.
     let keys = PostgresStore::new(&database);
     let cleanup = keys.remove_expired_every(Duration::from_mins(1));
 

@@ -30,6 +30,7 @@ pub(crate) fn connect(url: &str, schema: &str) -> Result<(Pool, Database), BoxEr
     config.options(format!("-c search_path={schema}"));
     let manager = Manager::new(config, NoTls);
     let pool = Pool::builder(manager).max_size(8).build()?;
+    // One pool is enough for 40 orders. In production, give the idempotency store a separate pool.
     let database = Database::new(pool.clone()).tables(Tables::new(schema, "")?);
     Ok((pool, database))
 }
