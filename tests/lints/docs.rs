@@ -15,7 +15,7 @@ const INSTRUMENTS: &[(&str, &str)] = &[
 ];
 
 /// Words with our prefix that are not metrics.
-const NO_METRICS: &[&str] = &["mainstay_loom"];
+const NO_METRICS: &[&str] = &["mainstay_loom", "mainstay_opentelemetry"];
 
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     let mut faults: Vec<_> = tree.product().flat_map(instruments).collect();
@@ -59,7 +59,7 @@ fn named<'a>(files: impl Iterator<Item = &'a Source>) -> BTreeMap<&'a str, (&'a 
             let Kind::Text(text) = &token.kind else {
                 continue;
             };
-            if text.starts_with("mainstay_") {
+            if text.starts_with("mainstay_") && !NO_METRICS.contains(&text.as_str()) {
                 metrics.insert(text.as_str(), (file, token.line));
             }
         }
