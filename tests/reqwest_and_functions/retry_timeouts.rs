@@ -11,7 +11,7 @@ use mainstay::http::CollectBodyLayer;
 use mainstay::retry::{RetryConfig, RetryLayer, Stop};
 use mainstay::stack::{FunctionStack, SendWith as _, Stack};
 use mainstay::timeout::TimeoutLayer;
-use mainstay::{Executed, Kind, Rejection};
+use mainstay::{Deadline, Executed, Kind, Rejection};
 use reqwest::{ClientBuilder, RequestBuilder};
 use tonic::transport::Endpoint;
 use tower::layer::layer_fn;
@@ -104,6 +104,48 @@ async fn function_that_times_out_runs_once() {
     };
     stack.run(write).await.unwrap_err();
     assert_eq!(runs.load(SeqCst), 1);
+}
+
+/// Calls a function that hangs, through a stack with this deadline.
+async fn call_inner_stack(deadline: Duration) -> Result<(), BoxError> {
+    let stack = Stack::plain_client("inner").deadline(deadline).build()?;
+    Ok(FunctionStack::from(stack).run(|| hang(())).await?)
+}
+
+#[tokio::test(start_paused = true)]
+async fn inner_deadline_is_covered_unless_nothing_was_sent() {
+    let sent = service_fn(|()| call_inner_stack(SECOND));
+    assert_eq!(attempts_of(sent).await, [3, 1]);
+    let unsent = service_fn(|()| Deadline::within(Duration::ZERO).scope(call_inner_stack(SECOND)));
+    assert_eq!(attempts_of(unsent).await, [3, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn own_deadline_in_an_inner_stack_stops_as_deadline() {
+    let retry = RetryLayer::new("bank", config(false)).unwrap();
+    let service = retry.layer(service_fn(|()| call_inner_stack(9 * SECOND)));
+    let call = Deadline::within(SECOND).scope(service.oneshot(()));
+    call.await.unwrap_err();
+    assert_eq!(retry.handle().snapshot().stops(Stop::Deadline), 1);
+}
+
+/// "Retry a write" in `docs/retry.md`.
+#[tokio::test(start_paused = true)]
+async fn write_with_both_rules_is_retried_only_if_unsent() {
+    use io::ErrorKind::{ConnectionRefused, ConnectionReset, TimedOut};
+
+    let stack = Stack::plain_client("bank").retry(config(false));
+    let stack: FunctionStack = stack.build().unwrap().into();
+    let is_unsent = |error: &io::Error| error.kind() == ConnectionRefused;
+    for (kind, expected) in [(ConnectionRefused, 3), (ConnectionReset, 1), (TimedOut, 1)] {
+        let runs = AtomicU32::new(0);
+        let write = || {
+            runs.fetch_add(1, SeqCst);
+            std::future::ready(io::Result::<()>::Err(kind.into()))
+        };
+        stack.run_if(is_unsent, write).await.unwrap_err();
+        assert_eq!(runs.load(SeqCst), expected, "{kind}");
+    }
 }
 
 fn builder() -> ClientBuilder {
