@@ -11,6 +11,8 @@ use mainstay::stack::{PartConfig, Preset};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use crate::file_sample::UNSET;
+
 /// The sections of `docs/settings.toml` after this line are generated.
 const MARK: &str =
     "# The layers. These sections are generated from stacks.toml: change them there.\n";
@@ -28,8 +30,7 @@ pub(crate) struct Setting {
     pub(crate) name: String,
     /// The value as it is written.
     text: String,
-    /// False for a line that is commented out. Its value is only an example.
-    is_default: bool,
+    is_commented_out: bool,
     comment: String,
 }
 
@@ -54,7 +55,7 @@ pub(crate) fn tables() -> Vec<Table> {
             table.settings.push(Setting {
                 name: name.to_owned(),
                 text: text.to_owned(),
-                is_default: !code.starts_with('#'),
+                is_commented_out: code.starts_with('#'),
                 comment: if has_comment { comment } else { ENABLED }.to_owned(),
             });
         }
@@ -174,7 +175,7 @@ fn describe(table: &Table, setting: &Setting) -> Value {
         _ => json!({ "anyOf": forms }),
     };
     schema["description"] = sentence(&setting.comment).into();
-    if setting.is_default {
+    if !UNSET.contains(&setting.name.as_str()) {
         schema["default"] = parse(&setting.text).expect(&setting.name);
     }
     schema
@@ -258,7 +259,7 @@ fn sections(tables: &[Table]) -> String {
             let clauses = setting.comment.split("; ");
             let clauses = clauses.filter(|clause| !clause.starts_with("follows "));
             let comment = clauses.collect::<Vec<_>>().join("; ");
-            let start = if is_written(&default, setting) {
+            let start = if !setting.is_commented_out && is_written(&default, setting) {
                 ""
             } else {
                 "# "

@@ -1,6 +1,6 @@
 //! The sample and the schema of settings files have every setting, with its default.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mainstay::balance::{BalanceConfig, BalanceLayer, Endpoint};
@@ -12,6 +12,7 @@ use mainstay::hedge::HedgeConfig;
 use mainstay::http::RequestBodyConfig;
 use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::rate::{RateConfig, RateLayer};
+use mainstay::retry::{Resend, RetryConfig};
 use mainstay::stack::{Part, PartConfig, Registry, Stack, StackHandle};
 use mainstay::switch::Switch;
 use mainstay::throttle::ThrottleConfig;
@@ -27,8 +28,8 @@ const SCHEMA: &str = include_str!("../../docs/stacks.schema.json");
 /// Names that a setting had before.
 const FORMER: [&str; 5] = ["base", "delay_max", "elapsed_max", "volume_min", "wait_max"];
 
-/// Settings without a fixed default.
-const UNSET: [&str; 5] = [
+/// Settings without a fixed default. Their values in the sample are only examples.
+pub(crate) const UNSET: [&str; 5] = [
     "open_max",
     "rule",
     "forget_failures",
@@ -118,11 +119,61 @@ fn assert_applies(text: &str) {
     assert_eq!(compared, text.lines().filter(is_setting).count());
 }
 
+/// Returns the sample, with the defaults that it has commented out.
+fn with_all_defaults() -> String {
+    let (_, parts) = SAMPLE.split_at(SAMPLE.find("\n[payments.").unwrap());
+    let is_default = |line: &&str| {
+        let setting = line.split_once(" = ");
+        setting.is_some_and(|(name, _)| !name.contains(' ') && !UNSET.contains(&name))
+    };
+    let lines = parts
+        .lines()
+        .map(|line| line.strip_prefix("# ").filter(is_default).unwrap_or(line));
+    lines.flat_map(|line| [line, "\n"]).collect()
+}
+
+#[test]
+fn no_active_line_of_the_sample_turns_a_protection_off() {
+    let off = json!(["never", "off", "ignore", "0s", "100%", false, 0, [], {}]);
+    let sample: BTreeMap<String, Map<String, Value>> = toml::from_str(SAMPLE).unwrap();
+    for (kind, table) in sample.values().flatten() {
+        for (name, value) in table.as_object().unwrap() {
+            // Injected faults and dry runs are not protections.
+            let may_be_off = kind == "chaos" || name == "trial";
+            assert!(
+                may_be_off || !off.as_array().unwrap().contains(value),
+                "{kind}.{name}"
+            );
+        }
+    }
+}
+
+#[test]
+fn copy_of_the_sample_keeps_the_protections_of_the_code() {
+    let sample: Value = toml::from_str(SAMPLE).unwrap();
+    let retry = RetryConfig::from(1)
+        .enabled(false)
+        .resend(Resend::NotRun)
+        .retry_timeouts(false);
+    let registry = Registry::new();
+    let stack = Stack::client("payments")
+        .retry(retry)
+        .deadline(Duration::from_secs(60))
+        .switch(Switch::new("payments", false).layer());
+    let stack = stack.registry(&registry).build().unwrap();
+    for kind in ["retry", "deadline", "switch"] {
+        let before = settings(stack.handle(), kind);
+        let copy = json!({ "payments": { kind: sample["payments"][kind] } });
+        registry.apply(copy).unwrap();
+        assert_eq!(settings(stack.handle(), kind), before);
+    }
+}
+
 #[test]
 fn sample_has_every_setting_with_its_default() {
     let (folder, registry) = (Folder::new(), Registry::new());
     let stacks = stacks(&registry);
-    let mut sample: Value = toml::from_str(SAMPLE).unwrap();
+    let mut sample: Value = toml::from_str(&with_all_defaults()).unwrap();
     let mut complete = BTreeSet::new();
     for part in stacks.iter().flat_map(StackHandle::parts) {
         // The server's timeout and bulkhead have the same settings as the client's.
@@ -151,13 +202,11 @@ fn sample_has_every_setting_with_its_default() {
         .flat_map(StackHandle::parts)
         .map(Part::config)
         .collect();
-    registry.load(folder.write(SAMPLE)).unwrap();
-    let after: Vec<_> = stacks
-        .iter()
-        .flat_map(StackHandle::parts)
-        .map(Part::config)
-        .collect();
-    assert_eq!(before, after);
+    for text in [SAMPLE, &with_all_defaults()] {
+        registry.load(folder.write(text)).unwrap();
+        let after = stacks.iter().flat_map(StackHandle::parts).map(Part::config);
+        assert_eq!(before, after.collect::<Vec<_>>());
+    }
 }
 
 #[test]
