@@ -1,5 +1,7 @@
 //! The gateway of `docs/caching.md`. `gateway_page.rs` is a copy of its code.
 
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
 use mainstay::cache::CacheStatus;
@@ -48,4 +50,21 @@ async fn each_tenant_gets_its_own_page_over_both_versions() {
             assert_eq!(page, format!("{host} {tenant}"));
         }
     }
+}
+
+#[tokio::test]
+async fn failing_post_with_a_key_is_sent_once() {
+    static RUNS: AtomicU32 = AtomicU32::new(0);
+    let fail = async || {
+        RUNS.fetch_add(1, SeqCst);
+        StatusCode::INTERNAL_SERVER_ERROR
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let gateway = gateway(listener.local_addr().unwrap().to_string()).unwrap();
+    tokio::spawn(axum::serve(listener, Router::new().fallback(fail)).into_future());
+
+    let request = Request::post("/orders").header("idempotency-key", "order-7");
+    let call = gateway.oneshot(request.body(Body::empty()).unwrap());
+    assert_eq!(call.await.unwrap().status(), 500);
+    assert_eq!(RUNS.load(SeqCst), 1);
 }

@@ -47,7 +47,12 @@ fn gateway(origin: String) -> Result<Router, mainstay::ConfigError> {
     let cache =
         CacheLayer::http("origin", CacheConfig::default())?.shared().scope(tenant);
     // A retry cannot copy axum's body without `replay_bodies`.
-    let stack = Stack::client("origin").replay_bodies().cache(cache).build()?;
+    let stack = Stack::client("origin")
+        .replay_bodies()
+        // Remove this line only if the origin checks idempotency keys.
+        .map_retry(mainstay::retry::RetryLayer::ignore_keys)
+        .cache(cache)
+        .build()?;
     let client = stack.service(Client::builder(TokioExecutor::new()).build_http());
     Ok(Router::new().fallback(move |request: Request| async move {
         let request = forward(request, &origin).ok_or(StatusCode::BAD_REQUEST)?;
