@@ -14,29 +14,30 @@ import json
 import os
 import select
 import shutil
-import socket
 import subprocess
 import sys
 import tarfile
-import time
 import tomllib
 from pathlib import Path
 from typing import Any
 
-from pages import BLOCK, named_features
+from pages import BLOCK, free_port, named_features, wait_for
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 URL = "https://example.com/owner/mainstay"
 PAGES = ["README.md", "docs/first-steps.md"]
 # The Rust blocks of these pages, in their order.
-PROGRAMS = ["layers", "axum_route", "client", "server", "existing_app", "tonic_service", "keys", "leader"]
+FIRST_PROGRAMS = ["layers", "client", "axum_route", "server"]
+OTHER_PROGRAMS = ["existing_app", "tonic_service", "keys_server", "keys_client", "six_layers", "leader"]
 # The bodies of `main` for the blocks that have none.
 MAINS = {
     "axum_route": "let _ = app().unwrap();",
     "tonic_service": 'let channel = Channel::from_static("http://127.0.0.1:0").connect_lazy(); '
     "let _ = (server().unwrap(), client(channel).unwrap());",
-    "keys": "let _ = client().unwrap();",
+    "existing_app": "let _ = protect(Router::new(), CorsLayer::new()).unwrap();",
+    "six_layers": 'let routes = Router::new().route("/", axum::routing::get("ok")); '
+    "let _ = six_layers(routes, &Registry::new()).unwrap();",
 }
 HEAD = '[workspace]\n\n[package]\nname = "user"\nedition = "2024"\n\n[profile.dev]\ndebug = false\n\n'
 
@@ -86,17 +87,16 @@ def write_package(folder: Path, dependencies: str, unpacked: dict[str, Path]) ->
 
 def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> None:
     """Runs the programs that need only the README's Cargo lines, and writes the others."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
+    port = free_port()
     text = text.replace(":3000", f":{port}").replace('std::env::var("HOME")?', f'String::from("{folder}")')
     blocks = BLOCK.findall(text)
     write_package(folder, next(code for language, code in blocks if language == "toml"), unpacked)
     shutil.copy(ROOT / "Cargo.lock", folder)
     programs = [code for language, code in blocks if language.startswith("rust")]
-    for name, code in zip(PROGRAMS, programs, strict=True):
+    for name, code in zip(FIRST_PROGRAMS + OTHER_PROGRAMS, programs, strict=True):
         main = "" if "fn main" in code else f"#[tokio::main]\nasync fn main() {{ {MAINS[name]} }}\n"
         (folder / f"src/bin/{name}.rs").write_text(code + main, encoding="utf-8")
-    cargo(folder, "build", "--bin=layers", "--bin=axum_route", "--bin=client", "--bin=server")
+    cargo(folder, "build", *(f"--bin={name}" for name in FIRST_PROGRAMS))
     assert output_of("layers") == "7 is in stock\n"
     output_of("axum_route")
     with subprocess.Popen([TARGET / "debug/server"]) as server:
@@ -112,11 +112,12 @@ def run_with_features(folder: Path, text: str) -> None:
     """Runs the other programs, with the features that the pages name for them."""
     features = [f"--features=mainstay/{feature}" for feature in named_features(text)]
     cargo(folder, "add", "tonic@0.14", "tonic-health@0.14")
-    cargo(folder, "add", "tower-http@0.7", "--features=cors,timeout,trace")
+    cargo(folder, "add", "tower-http@0.7", "--features=cors,trace")
     cargo(folder, "add", "tracing-subscriber@0.3", "--features=env-filter")
-    cargo(folder, "build", "--bin=existing_app", "--bin=tonic_service", "--bin=keys", "--bin=leader", *features)
+    cargo(folder, "build", *(f"--bin={name}" for name in OTHER_PROGRAMS), *features)
     output_of("tonic_service")
-    output_of("keys")
+    output_of("existing_app")
+    output_of("six_layers")
     with subprocess.Popen([TARGET / "debug/leader"], stdout=subprocess.PIPE, text=True) as leader:
         try:
             assert leader.stdout and select.select([leader.stdout], [], [], 60)[0], "the program does not lead"
@@ -130,15 +131,6 @@ def run_with_features(folder: Path, text: str) -> None:
 
 def output_of(program: str) -> str:
     return subprocess.check_output([TARGET / "debug" / program], text=True, timeout=120)
-
-
-def wait_for(port: int) -> None:
-    for _ in range(100):
-        with socket.socket() as probe:
-            if probe.connect_ex(("127.0.0.1", port)) == 0:
-                return
-        time.sleep(0.1)
-    sys.exit("the server of the first steps does not listen")
 
 
 def pin_lowest(folder: Path, features: dict[str, list[str]], unpacked: dict[str, Path]) -> set[str]:

@@ -7,14 +7,18 @@ Pages with equal lines share a package. All packages share cargo's target folder
 A program that is marked `no_run` needs a server or never ends, so it is only built.
 
 The short examples count as pages: their first comment names their features. `handler` is an axum handler that returns
-a `CallError`, with the README's lines.
+a `CallError`, with the README's lines. `keys` runs the server and the client of the first steps' idempotency keys.
 """
 
+import http.client
 import json
 import re
+import select
 import shutil
+import socket
 import subprocess
 import sys
+import time
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
@@ -103,15 +107,82 @@ def program_of(page: str) -> Program:
     return Program(name, text[: block.start()], code, "build" if "no_run" in block[1] else "run")
 
 
+def create_package(package: Path, lines: Dependencies) -> None:
+    (package / "src/bin").mkdir(parents=True)
+    (package / "Cargo.toml").write_text(manifest(f"page-{package.name}", lines), encoding="utf-8")
+    shutil.copy(ROOT / "Cargo.lock", package)
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return int(free.getsockname()[1])
+
+
+def wait_for(port: int) -> None:
+    for _ in range(100):
+        with socket.socket() as probe:
+            if probe.connect_ex(("127.0.0.1", port)) == 0:
+                return
+        time.sleep(0.1)
+    sys.exit("the server of the first steps does not listen")
+
+
+def build_keys(package: Path, port: int) -> dict[str, str]:
+    """Builds the server and the client of the first steps. Returns their files by name."""
+    page = (ROOT / "docs/first-steps.md").read_text(encoding="utf-8").replace(":3000", f":{port}")
+    sections = {name: page.partition(f"### The {name}\n")[2] for name in ("server", "client")}
+    introduction = sections["server"].partition("```rust")[0]
+    lines = dependencies(program_of("README.md").introduction, "") | own_lines(introduction)
+    lines["mainstay"]["features"] += named_features(introduction)
+    create_package(package, lines)
+    for name, text in sections.items():
+        code = next(code for language, code in BLOCK.findall(text) if language.startswith("rust"))
+        (package / f"src/bin/{name}.rs").write_text(code, encoding="utf-8")
+    command = ["cargo", "build", "--quiet", "--message-format=json-render-diagnostics"]
+    built = map(json.loads, subprocess.check_output(command, cwd=package, text=True).splitlines())
+    return {line["target"]["name"]: line["executable"] for line in built if line.get("executable")}
+
+
+def order_and_leave(port: int, item: str) -> None:
+    """Sends one order twice, and disconnects once the response to the duplicate shows that the handler runs."""
+    headers = {"authorization": "Bearer acme-token", "idempotency-key": item}
+    connections = [http.client.HTTPConnection("127.0.0.1", port) for _ in range(2)]
+    for connection in connections:
+        connection.request("POST", "/orders", item, headers)
+    select.select([connection.sock for connection in connections], [], [], 60)
+    for connection in connections:
+        connection.close()
+
+
+def check_keys(package: Path) -> None:
+    port = free_port()
+    programs = build_keys(package, port)
+    with subprocess.Popen([programs["server"]], stdout=subprocess.PIPE, text=True) as server:
+        try:
+            wait_for(port)
+            for is_replay in ("false", "true"):
+                printed = subprocess.check_output([programs["client"]], text=True, timeout=120)
+                assert printed == f"ordered tea, replay: {is_replay}\n", printed
+            order_and_leave(port, "milk")
+            server.terminate()
+            log = server.communicate(timeout=60)[0]
+        finally:
+            server.kill()
+    assert server.returncode == 0 and "WARN" not in log, log
+    assert re.findall(r"^ordered (\w+)", log, re.MULTILINE) == ["tea", "milk"], log
+    print("keys: the server orders once for each key, and finishes its order at SIGTERM", flush=True)
+
+
 def passes(page: str, folder: Path, packages: dict[str, Path]) -> bool:
+    if page == "keys":
+        check_keys(folder / page)
+        return True
     program = program_of(page)
     name, verb = program.name, program.verb
     lines = dependencies(program.introduction, program.code)
     package = packages.setdefault(manifest("", lines), folder / name)
     if not package.exists():
-        (package / "src/bin").mkdir(parents=True)
-        (package / "Cargo.toml").write_text(manifest(f"page-{name}", lines), encoding="utf-8")
-        shutil.copy(ROOT / "Cargo.lock", package)
+        create_package(package, lines)
     (package / f"src/bin/{name}.rs").write_text(program.code, encoding="utf-8")
     command = ["cargo", verb, "--quiet", "--manifest-path", str(package / "Cargo.toml"), "--bin", name]
     result = subprocess.run(command, capture_output=True, text=True, check=False, timeout=3600)
@@ -123,7 +194,7 @@ def main() -> None:
     if len(sys.argv) < 2:
         sys.exit(__doc__)
     packages: dict[str, Path] = {}
-    pages = sys.argv[2:] or ["handler", *PAGES, *EXAMPLES]
+    pages = sys.argv[2:] or ["handler", *PAGES, *EXAMPLES, "keys"]
     failed = [page for page in pages if not passes(page, Path(sys.argv[1]), packages)]
     if failed:
         sys.exit(f"the Cargo lines of these pages are not enough: {', '.join(failed)}")

@@ -10,12 +10,13 @@ const PAGES: [(&str, &str); 3] = [
     ("merging.rs", "../../crates/replication/docs/merging.md"),
 ];
 
-/// Each section of these pages is a program of its own. Its file has the name of its heading, after
-/// the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 5] = [
+/// Each section and subsection of these pages is a program of its own. Its file has the name of its
+/// heading, after the page's prefix.
+const PAGES_BY_SECTION: [(&str, &str); 6] = [
     ("", "../../docs/recipes.md"),
     ("clients-", "../../docs/clients.md"),
     ("first-steps-", "../../docs/first-steps.md"),
+    ("grpc-", "../../docs/grpc.md"),
     ("migrating-", "../../docs/migrating.md"),
     ("servers-", "../../docs/servers.md"),
 ];
@@ -29,9 +30,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     for (prefix, page) in PAGES_BY_SECTION {
         println!("cargo::rerun-if-changed={page}");
         for section in fs::read_to_string(page)?.split("\n## ").skip(1) {
-            let heading = section.lines().next().unwrap_or_default();
-            let file = format!("{prefix}{}.rs", heading.to_lowercase().replace(' ', "-"));
-            fs::write(folder.join(file), code(section))?;
+            for part in section.split("\n### ").skip(1).chain([section]) {
+                let heading = part.lines().next().unwrap_or_default();
+                let file = format!("{prefix}{}.rs", heading.to_lowercase().replace(' ', "-"));
+                fs::write(folder.join(file), code(part))?;
+            }
         }
     }
     Ok(())

@@ -10,20 +10,22 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use futures::future::join_all;
 use http::{Request, StatusCode};
-use mainstay::bulkhead::BulkheadConfig;
+use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
+use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::coordination::LeaderElection;
-use mainstay::http::route;
-use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
+use mainstay::http::{RecordResponse, RequestContext, route};
+use mainstay::idempotency::{
+    By, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig, SingleTenant,
+};
 use mainstay::rate::{Rate, RateLayer};
 use mainstay::retry::{Nested, RetryConfig, RetryLayer};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
-use mainstay::stack::{CallError, FunctionStack, PerKeyLayer, Stack};
+use mainstay::stack::{CallError, FunctionStack, Stack};
 use mainstay::timeout::TimeoutLayer;
-use mainstay::{Error, Kind, Rejection, StackError as _};
+use mainstay::trace::TraceContext;
+use mainstay::{Error, Kind, Rejection, Rng, StackError as _};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
-use tonic::service::{LayerExt as _, Routes};
-use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tower::{Layer as _, ServiceBuilder, ServiceExt as _};
 
 use crate::support::{MS, SECOND};
@@ -59,6 +61,20 @@ impl Runs {
 
 fn get_request(url: &str) -> Request<String> {
     Request::get(url).body(String::new()).unwrap()
+}
+
+type Keys = IdempotencyLayer<
+    mainstay::http::KeyHeader,
+    RecordResponse,
+    MemoryStore,
+    By<SingleTenant>,
+    RequestContext,
+>;
+
+fn keys() -> Keys {
+    let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
+    let layer = IdempotencyLayer::http("shop", IdempotencyConfig::at_most_once(), store);
+    layer.unwrap().single_tenant()
 }
 
 fn shutdown_in_a_minute() -> Shutdown {
@@ -178,13 +194,11 @@ async fn longer_timeout_works_only_outside_the_stack() {
 #[tokio::test(start_paused = true)]
 async fn keyed_post_runs_once_only_on_protected_routes() {
     let runs = Runs::default();
-    let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
-    let layer = IdempotencyLayer::http("shop", IdempotencyConfig::at_most_once(), store);
-    let layer = layer.unwrap().single_tenant();
+    let keys = keys();
+    let protected = || runs.failing_server().route_layer(route(keys.clone()));
     let app = Router::new()
-        .nest("/charges", runs.failing_server())
-        .nest("/refunds", runs.failing_server())
-        .layer(Stack::server("shop").idempotency(layer).build().unwrap())
+        .nest("/charges", protected())
+        .nest("/refunds", protected())
         .nest("/unprotected", runs.failing_server());
     let stack = Stack::client("shop").idempotency_keys().build().unwrap();
 
@@ -193,6 +207,53 @@ async fn keyed_post_runs_once_only_on_protected_routes() {
         stack.layer(app.clone()).oneshot(request).await.unwrap();
         assert_eq!(runs.take(), expected, "{path}");
     }
+}
+
+// Row: reject a request that has no idempotency key
+#[tokio::test(start_paused = true)]
+async fn post_without_a_required_key_does_not_run() {
+    use mainstay::http::KeyHeader;
+
+    let runs = Runs::default();
+    let keys = keys();
+    let keys = keys.prepare(KeyHeader::new().required());
+    let app = runs.failing_server().route_layer(route(keys));
+    let request = Request::post("/").body(String::new()).unwrap();
+    assert_eq!(app.oneshot(request).await.unwrap().status(), 400);
+    assert_eq!(runs.take(), 0);
+}
+
+// Row: read the state of a layer
+#[tokio::test(start_paused = true)]
+async fn handles_show_the_circuit_and_the_calls_in_flight() {
+    let layer = BreakerLayer::http("stock", BreakerConfig::default()).unwrap();
+    let breaker = layer.handle();
+    assert_eq!(breaker.state(), State::Closed);
+    let mut watch = breaker.watch();
+    breaker.force_open();
+    assert_eq!(watch.changed().await, Some(State::ForcedOpen));
+
+    let layer = BulkheadLayer::http("stock", 8).unwrap();
+    let bulkhead = layer.handle();
+    let app: Router = Router::new().route("/", get(pending::<()>).layer(route(layer)));
+    tokio::spawn(app.oneshot(get_request("/")));
+    sleep(SECOND).await;
+    assert_eq!(bulkhead.in_flight(), 1);
+}
+
+// Row: keep the trace in a spawned task
+#[tokio::test(start_paused = true)]
+async fn spawned_task_has_the_trace_only_in_its_scope() {
+    let trace_id = async || TraceContext::current().map(|it| it.trace_id());
+    let handler = async {
+        assert_eq!(tokio::spawn(trace_id()).await.unwrap(), None);
+        let context = TraceContext::current().unwrap();
+        let task = trace_id();
+        tokio::spawn(context.in_scope(task)).await.unwrap()
+    };
+    let root = TraceContext::root(&Rng::thread());
+    let expected = root.trace_id();
+    assert_eq!(root.in_scope(handler).await, Some(expected));
 }
 
 // Row: two stacks with the same settings
@@ -213,7 +274,8 @@ async fn builders_from_a_closure_do_not_share_their_layers() {
 // Row: a circuit for each host
 #[tokio::test(start_paused = true)]
 async fn open_circuit_of_one_host_does_not_affect_another() {
-    let layer = PerKeyLayer::per_host("partners", |host| Stack::client(host).build());
+    let layer =
+        mainstay::stack::PerKeyLayer::per_host("partners", |host| Stack::client(host).build());
     let client = layer.unwrap().layer(Runs::default().failing_server());
     let call = |url| client.clone().oneshot(get_request(url));
 
@@ -295,7 +357,7 @@ async fn start_up_wait_needs_more_than_many_attempts() {
     assert!(!connects(attempts_only.build().unwrap().into()).await);
 }
 
-// Row: a client stack below a retry layer
+// Row: a client stack inside a retry layer
 #[tokio::test(start_paused = true)]
 async fn inner_stack_retries_only_with_nested_retry() {
     let runs = Runs::default();
@@ -308,15 +370,6 @@ async fn inner_stack_retries_only_with_nested_retry() {
         client.oneshot(get_request("/")).await.unwrap();
         assert_eq!(runs.take(), attempts);
     }
-}
-
-// Row: a stack around one tonic service
-#[tokio::test(start_paused = true)]
-async fn named_layer_keeps_the_route_of_a_tonic_service() {
-    let (_, service) = tonic_health::server::health_reporter();
-    let stack = Stack::grpc_server("api").build().unwrap();
-    let mut client = HealthClient::new(Routes::new(stack.named_layer(service)));
-    client.check(HealthCheckRequest::default()).await.unwrap();
 }
 
 // Row: let calls wait for the bulkhead

@@ -19,15 +19,6 @@ mod downloads {
     ));
 }
 
-mod existing_app {
-    mod tests;
-
-    include!(concat!(
-        env!("OUT_DIR"),
-        "/first-steps-in-an-existing-app.rs"
-    ));
-}
-
 mod merging {
     mod network;
     mod tests;
@@ -45,10 +36,12 @@ mod scatter {
     include!(concat!(env!("OUT_DIR"), "/scatter.rs"));
 }
 
+mod first_steps;
 mod handlers;
 mod migrating;
 mod servers;
 mod short;
+mod stalled_channel;
 
 use std::time::Duration;
 

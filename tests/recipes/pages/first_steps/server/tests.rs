@@ -1,0 +1,119 @@
+use axum::extract::{OriginalUri, Request};
+use axum::{Router, body::Body, routing::post};
+use http::{StatusCode, Uri};
+use mainstay::http::route;
+use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
+use mainstay::stack::Registry;
+use tokio::time::{sleep, timeout};
+use tower_http::timeout::TimeoutLayer;
+use tracing::subscriber::DefaultGuard;
+
+use super::{User, app, main, order, scope};
+use crate::first_steps::{log::Log, shut_down};
+use crate::handlers::send;
+use crate::ms;
+
+const PROGRAM: &str = include_str!(concat!(env!("OUT_DIR"), "/first-steps-the-server.rs"));
+const TOKEN: &str = "Bearer acme-token";
+const EFFECT: &str = "ordered tea";
+
+/// Captures the lines that pass the page's filter.
+fn log() -> (Log, DefaultGuard) {
+    let (_, rest) = PROGRAM.split_once("let filter = \"").unwrap();
+    let (filter, _) = rest.split_once('"').unwrap();
+    Log::capture(filter)
+}
+
+/// Orders tea, always with the same key. Returns the status.
+async fn buy(app: &Router, path: &str, token: &str) -> u16 {
+    let request = Request::post(path)
+        .header("idempotency-key", "order-1")
+        .header("authorization", token);
+    let response = send(app, request.body(Body::from("tea")).unwrap()).await;
+    response.status().as_u16()
+}
+
+/// Adds the layer of "Routes without users" in `docs/servers.md`.
+fn for_guests(routes: Router, registry: &Registry) -> Router {
+    let path = |request: &Request| {
+        let OriginalUri(uri) = request.extensions().get()?;
+        Some(uri.path().to_owned())
+    };
+    let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
+    let guests = IdempotencyLayer::http("guests", IdempotencyConfig::at_most_once(), store);
+    let guests = guests.unwrap().scope(path);
+    registry.add("guests", [guests.handle().into()]);
+    routes.route_layer(route(guests))
+}
+
+#[tokio::test(start_paused = true)]
+async fn replay_needs_a_token_and_a_new_token_runs() {
+    let (log, _default) = log();
+    let app = app(&Registry::new()).unwrap();
+    for (token, status) in [("expired", 401), (TOKEN, 201), (TOKEN, 201), ("", 401)] {
+        assert_eq!(buy(&app, "/orders", token).await, status, "{token}");
+    }
+    assert_eq!(log.count(EFFECT), 1);
+    assert_eq!(log.count("WARN"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn keyed_post_to_an_unknown_path_gets_404() {
+    let app = app(&Registry::new()).unwrap();
+    assert_eq!(buy(&app, "/typo", TOKEN).await, 404);
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_path_inside_nest_has_its_own_keys() {
+    let (log, _default) = log();
+    let app = Router::new().nest("/orgs/{id}", app(&Registry::new()).unwrap());
+    for (org, orders) in [(1, 1), (2, 2), (1, 2)] {
+        assert_eq!(buy(&app, &format!("/orgs/{org}/orders"), TOKEN).await, 201);
+        assert_eq!(log.count(EFFECT), orders);
+    }
+}
+
+#[test]
+fn each_user_has_its_own_scope() {
+    let scope_of = |user: &str| {
+        let request = Request::builder()
+            .extension(OriginalUri(Uri::from_static("/orders")))
+            .extension(User(user.into()));
+        scope(&request.body(Body::empty()).unwrap()).unwrap()
+    };
+    assert_ne!(scope_of("acme"), scope_of("other"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn own_timeout_lets_a_keyed_handler_finish() {
+    let (log, _default) = log();
+    let limit = TimeoutLayer::with_status_code(StatusCode::REQUEST_TIMEOUT, ms(500));
+    let app = app(&Registry::new()).unwrap().layer(limit);
+    assert_eq!(buy(&app, "/orders", TOKEN).await, 408);
+    sleep(ms(1000)).await;
+    assert_eq!(buy(&app, "/orders", TOKEN).await, 201);
+    assert_eq!(log.count(EFFECT), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn log_filter_shows_a_warning() {
+    let (log, _default) = log();
+    let routes = Router::new().route("/", post(async || StatusCode::UNAUTHORIZED));
+    buy(&for_guests(routes, &Registry::new()), "/", "").await;
+    assert_eq!(log.count("stores a 401"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_waits_for_a_handler_whose_client_has_left() {
+    // The page's `main` needs a port and a signal.
+    _ = main;
+    for path in ["/orders", "/public"] {
+        let (log, _default) = log();
+        let registry = Registry::new();
+        let public = for_guests(Router::new().route("/public", post(order)), &registry);
+        let app = app(&registry).unwrap().merge(public);
+        timeout(ms(100), buy(&app, path, TOKEN)).await.unwrap_err();
+        shut_down(&registry).await;
+        assert_eq!(log.count(EFFECT), 1, "{path}");
+    }
+}
