@@ -267,6 +267,7 @@ pub mod benchmarks {}
     doc = "",
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[balancing.md]: crate::guide::balancing",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
@@ -325,6 +326,7 @@ pub mod benchmarks {}
     doc = "[mainstay::breaker::Rule#outages]: crate::breaker::Rule#outages",
     doc = "[migrating.md#circuit-breakers]: crate::guide::migrating#circuit-breakers",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
+    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/breaker.md"))]
@@ -807,6 +809,7 @@ pub mod idempotency {}
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[errors.md]: crate::guide::errors",
+    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
     cfg_attr(
         not(feature = "test-util"),
         doc = "[mainstay::test_util]: crate::guide::features"
@@ -927,6 +930,7 @@ pub mod migrating {}
     doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
     doc = "[features.md#if-a-feature-is-missing]: crate::guide::features#if-a-feature-is-missing",
     doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
+    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#when-the-service-grows]: crate::guide::first_steps#when-the-service-grows",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
     doc = "[mainstay::error::Kind]: crate::error::Kind",
@@ -1339,7 +1343,9 @@ pub mod troubleshooting {}
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[servers.md#your-other-middleware]: crate::guide::servers#your-other-middleware",
+    doc = "[stacks.toml]: crate::guide::stack_settings",
     doc = "[status.md]: crate::guide::status",
+    doc = "[tracing.md#how-do-i]: crate::guide::tracing#how-do-i",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/upgrading.md"))]
