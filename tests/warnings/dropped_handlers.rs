@@ -1,5 +1,6 @@
 //! A runtime that ends while handlers with an idempotency key are running.
 
+use std::future::pending;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use axum::{Router, routing::post};
@@ -7,11 +8,12 @@ use futures::executor::block_on;
 use mainstay::http::route;
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{Registry, Stack};
-use tokio::runtime::Builder;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::fixtures::{Once, alone, assert_silent, assert_warned, keyed, once, send};
-use crate::support::{Events, SECOND};
+use crate::support::{Events, SECOND, passes_in_own_process};
 
 const TEXTS: &[&str] = &[
     "was stopped before its end",
@@ -19,6 +21,11 @@ const TEXTS: &[&str] = &[
     "through `Shutdown`",
     "`.part(layer.handle())`",
 ];
+
+fn runtime() -> Runtime {
+    let mut builder = Builder::new_current_thread();
+    builder.enable_all().start_paused(true).build().unwrap()
+}
 
 async fn work() {
     sleep(5 * SECOND).await;
@@ -46,11 +53,7 @@ fn log_of(path: &str, rest_of_main: impl AsyncFnOnce(&Once)) -> Events {
         }
         rest_of_main(&layer).await;
     };
-    let runtime = Builder::new_current_thread()
-        .enable_all()
-        .start_paused(true)
-        .build();
-    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| runtime.unwrap().block_on(main))) {
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| runtime().block_on(main))) {
         assert_eq!(panic.downcast_ref(), Some(&"main fails"));
     }
     events
@@ -98,4 +101,33 @@ fn handler_that_has_finished_or_panicked_is_silent() {
     for path in ["/", "/panic"] {
         assert_silent(&log_of(path, async |_| sleep(60 * SECOND).await));
     }
+}
+
+#[test]
+fn runtime_in_a_thread_local_causes_no_panic() {
+    // Not paused, because tokio panics if a paused clock is read while the thread ends.
+    thread_local! {
+        static RUNTIME: Runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    }
+    static STARTED: Notify = Notify::const_new();
+
+    if passes_in_own_process("dropped_handlers::runtime_in_a_thread_local_causes_no_panic") {
+        return;
+    }
+    tracing_subscriber::fmt().init();
+    std::panic::set_hook(Box::new(|_| std::process::exit(1)));
+    let main = async {
+        tracing::info!("the subscriber creates its thread-local buffer");
+        let hang = async || {
+            STARTED.notify_one();
+            pending::<()>().await;
+        };
+        let app = Router::new().route("/", post(hang).layer(route(once())));
+        tokio::select! {
+            status = send(&app, keyed("/", 1)) => panic!("the handler has returned {status}"),
+            () = STARTED.notified() => {}
+        }
+    };
+    let thread = std::thread::spawn(|| RUNTIME.with(|runtime| runtime.block_on(main)));
+    thread.join().unwrap();
 }
