@@ -19,7 +19,7 @@ use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::file::{Folder, settings};
 use crate::file_generated::{parse, tables};
-use crate::file_sample::stacks;
+use crate::file_sample::{stacks, with_all_defaults};
 use crate::support::short_or;
 
 /// Each setting, the test that shows its effect, and a value that is not its default. A value
@@ -334,7 +334,11 @@ fn base_delay_raises_the_defaults_of_a_preset() {
 #[tokio::test(start_paused = true)]
 async fn breaker_of_a_preset_or_of_the_sample_forgets_failures() {
     let sample = include_str!("../../docs/stacks.toml");
-    for file in [sample, "payments.preset = 'language_model'"] {
+    for file in [
+        sample,
+        &with_all_defaults(),
+        "payments.preset = 'language_model'",
+    ] {
         let (folder, registry) = (Folder::new(), Registry::new());
         let stack = with_part(&stacks(&registry), "breaker");
         registry.load(folder.write(file)).unwrap();

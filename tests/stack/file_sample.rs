@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use mainstay::Kind;
 use mainstay::balance::{BalanceConfig, BalanceLayer, Endpoint};
+use mainstay::breaker::BreakerConfig;
 use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::chaos::{ChaosConfig, ChaosLayer};
 use mainstay::deadline::DeadlineClientConfig;
@@ -120,7 +122,7 @@ fn assert_applies(text: &str) {
 }
 
 /// Returns the sample, with the defaults that it has commented out.
-fn with_all_defaults() -> String {
+pub(crate) fn with_all_defaults() -> String {
     let (_, parts) = SAMPLE.split_at(SAMPLE.find("\n[payments.").unwrap());
     let is_default = |line: &&str| {
         let setting = line.split_once(" = ");
@@ -158,15 +160,35 @@ fn copy_of_the_sample_keeps_the_protections_of_the_code() {
     let registry = Registry::new();
     let stack = Stack::client("payments")
         .retry(retry)
+        .bulkhead(10)
+        .breaker(BreakerConfig::textbook(Duration::from_secs(30)))
         .deadline(Duration::from_secs(60))
         .switch(Switch::new("payments", false).layer());
     let stack = stack.registry(&registry).build().unwrap();
-    for kind in ["retry", "deadline", "switch"] {
+    for kind in ["retry", "bulkhead", "breaker", "deadline", "switch"] {
         let before = settings(stack.handle(), kind);
         let copy = json!({ "payments": { kind: sample["payments"][kind] } });
         registry.apply(copy).unwrap();
         assert_eq!(settings(stack.handle(), kind), before);
     }
+}
+
+/// Some settings turn the queue on if they are set at all, which `==` does not show.
+#[tokio::test(start_paused = true)]
+async fn copy_of_the_bulkhead_table_adds_no_queue() {
+    let sample: Value = toml::from_str(SAMPLE).unwrap();
+    let registry = Registry::new();
+    let stack = Stack::plain_client("payments").bulkhead(1);
+    let stack = stack.registry(&registry).build().unwrap();
+    let copy = json!({ "payments": { "bulkhead": sample["payments"]["bulkhead"] } });
+    registry.apply(copy).unwrap();
+
+    let call = || stack.run(std::future::pending::<std::io::Result<()>>);
+    let (_, second) = tokio::join!(call(), call());
+    assert_eq!(
+        second.unwrap_err().rejection().unwrap().kind(),
+        Kind::BulkheadFull
+    );
 }
 
 #[test]
