@@ -28,11 +28,14 @@ pub(crate) enum Action {
 pub(crate) fn connect(url: &str, schema: &str) -> Result<(Pool, Database), BoxError> {
     let mut config: Config = url.parse()?;
     config.options(format!("-c search_path={schema}"));
-    let manager = Manager::new(config, NoTls);
-    let pool = Pool::builder(manager).max_size(8).build()?;
-    // One pool is enough for 40 orders. In production, give the idempotency store a separate pool.
-    let database = Database::new(pool.clone()).tables(Tables::new(schema, "")?);
-    Ok((pool, database))
+    let pool = || {
+        Pool::builder(Manager::new(config.clone(), NoTls))
+            .max_size(8)
+            .build()
+    };
+    // The stores get their own pool, so that a key never waits for a handler's connection.
+    let database = Database::new(pool()?).tables(Tables::new(schema, "")?);
+    Ok((pool()?, database))
 }
 
 /// Returns the name of a schema for this run.
