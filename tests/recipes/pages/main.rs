@@ -19,6 +19,15 @@ mod downloads {
     ));
 }
 
+mod grpc_roles {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/grpc-users,-roles-and-idempotency-keys.rs"
+    ));
+}
+
 mod merging {
     mod network;
     mod tests;
