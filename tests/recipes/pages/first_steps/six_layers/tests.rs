@@ -27,6 +27,8 @@ async fn run(method: &str, time: Duration) -> (u16, u32) {
     let request = Request::builder().method(method);
     let request = request.header("idempotency-key", "order-1");
     let response = send(&app, request.body(Body::empty()).unwrap()).await;
+    // A retry of the POST would get a replay.
+    assert!(!response.headers().contains_key("idempotency-replayed"));
     shut_down(&registry).await;
     (response.status().as_u16(), runs.load(SeqCst))
 }
