@@ -44,7 +44,6 @@ jobs:
       - run: .ci/run lints
       - run: .ci/run test
       - run: .ci/run loom
-      - run: .ci/run keys cache-alone
 
   # The README's test command, in a checkout with the system's default settings of git.
   other-systems:

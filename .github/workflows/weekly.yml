@@ -45,6 +45,8 @@ jobs:
           - released
           - sdks
           - frameworks
+          - keys
+          - cache-alone
           - seeds
           - shared-dependencies
           - shared-rate
