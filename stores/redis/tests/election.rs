@@ -2,6 +2,8 @@
 //!
 //! `MAINSTAY_ROUNDS` sets the number of faults.
 
+#[path = "election/slow_link.rs"]
+mod slow_link;
 mod support;
 
 use std::collections::HashMap;
