@@ -406,6 +406,7 @@ pub mod caching {}
     doc = "[upgrading.md#from-0112]: crate::guide::upgrading#from-0112",
     doc = "[upgrading.md#from-0113]: crate::guide::upgrading#from-0113",
     doc = "[upgrading.md#from-0114]: crate::guide::upgrading#from-0114",
+    doc = "[upgrading.md#from-0115]: crate::guide::upgrading#from-0115",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
@@ -1341,6 +1342,7 @@ pub mod troubleshooting {}
     ),
     doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
+    doc = "[scheduled-jobs.md#in-a-service-that-keeps-running]: crate::guide::scheduled_jobs#in-a-service-that-keeps-running",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[servers.md#your-other-middleware]: crate::guide::servers#your-other-middleware",
     doc = "[stacks.toml]: crate::guide::stack_settings",

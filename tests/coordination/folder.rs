@@ -10,14 +10,15 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use mainstay::coordination::{
     AcquireError, FileTokenStore, FolderLease, LeaderElection, LeaseStore, RenewError, Resigned,
     Safety, StoreError, TokenRecord, TokenStore as _,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::fixtures::token;
-use crate::support::passes_in_own_process;
+use crate::support::{SECOND, passes_in_own_process, runtime};
 
 /// A temporary folder that is removed when it is dropped.
 ///
@@ -360,4 +361,70 @@ async fn next_process_leads_at_once_after_a_kill() {
         start.elapsed()
     );
     assert_eq!(guard.resign(Duration::from_secs(1)).await, Resigned::Free);
+}
+
+/// Cancels `call` while its disk work waits for the only blocking thread, and then releases.
+fn assert_release_waits_for(call: impl AsyncFnOnce(&mut FolderLease)) {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.max_blocking_threads(1).build().unwrap();
+    let folder = Folder::new();
+    let mut lease = folder.lease();
+    runtime.block_on(async {
+        lease.acquire(None).await.unwrap();
+        let (unblock, blocked) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || blocked.recv());
+        assert!(call(&mut lease).now_or_never().is_none());
+        // The second release must wait too, although the first one was cancelled.
+        for _ in 0..2 {
+            assert!(lease.release().now_or_never().is_none());
+        }
+        drop(unblock);
+        lease.release().await;
+    });
+    // Outside of a runtime, this request does not queue behind the cancelled work.
+    let next = folder.lease().acquire(None).now_or_never();
+    assert!(matches!(next, Some(Ok(_))), "{next:?}");
+}
+
+#[test]
+fn cancelled_call_leaves_no_lock_after_the_release() {
+    if passes_in_own_process("folder::cancelled_call_leaves_no_lock_after_the_release") {
+        return;
+    }
+    assert_release_waits_for(async |lease| drop(lease.acquire(None).await));
+    assert_release_waits_for(async |lease| drop(lease.renew().await));
+}
+
+#[test]
+fn idle_runtime_keeps_the_lock_of_a_dropped_guard() {
+    if passes_in_own_process("folder::idle_runtime_keeps_the_lock_of_a_dropped_guard") {
+        return;
+    }
+    let folder = Folder::new();
+    let is_free = || matches!(folder.lease().acquire(None).now_or_never(), Some(Ok(_)));
+    let runtime = runtime();
+    let election = runtime.block_on(async { LeaderElection::in_folder("invoices", &folder.0) });
+    let election = election.unwrap();
+    drop(runtime.block_on(election.campaign()));
+    assert!(!is_free());
+    runtime.block_on(election.shutdown(Duration::MAX));
+    assert!(is_free());
+}
+
+/// The step of `docs/upgrading.md` for a loop of tries.
+#[tokio::test(start_paused = true)]
+async fn pause_between_tries_lets_a_waiting_node_lead() {
+    if passes_in_own_process("folder::pause_between_tries_lets_a_waiting_node_lead") {
+        return;
+    }
+    let folder = Folder::new();
+    let candidate = || LeaderElection::in_folder("invoices", &folder.0).unwrap();
+    let (election, rival) = (candidate(), candidate());
+    let guard = election.try_campaign().await.unwrap().unwrap();
+    let waiting = tokio::spawn(async move { rival.campaign().await });
+    guard.run(sleep(SECOND / 3)).await.unwrap();
+    drop(guard);
+    sleep(SECOND).await;
+    assert!(election.try_campaign().await.unwrap().is_none());
+    assert_eq!(waiting.await.unwrap().unwrap().token(), token(2));
 }

@@ -10,6 +10,7 @@ mod folder;
 mod forms;
 mod leader;
 mod linearizable;
+mod next_try;
 mod quorum;
 mod slew;
 #[path = "../support/mod.rs"]

@@ -13,3 +13,4 @@ mod stopping;
 mod telemetry;
 mod terms;
 mod threads;
+mod tries;

@@ -7,7 +7,7 @@ use mainstay::coordination::{
 use tokio::time::{sleep, timeout};
 
 use super::fixtures::{Behavior, GRAIN, LeaseServer, changes, election, settle, state_name};
-use crate::support::{MS, SECOND, runtime};
+use crate::support::{MS, SECOND, rounds, runtime};
 
 #[test]
 fn missing_runtime_is_error_and_drops_store() {
@@ -125,4 +125,39 @@ fn runtime_shutdown_ends_term_and_campaigns() {
         let resigned = timeout(MS, guard.resign(SECOND)).await;
         assert_eq!(resigned, Ok(Resigned::Pending));
     });
+}
+
+#[tokio::test(start_paused = true)]
+async fn campaign_sends_no_request_once_a_shutdown_has_begun() {
+    let (election, _server) = election();
+    assert!(election.shutdown(SECOND).now_or_never().is_none());
+    // The driver has not run yet, so its channel is still open.
+    let campaign = election.campaign().now_or_never();
+    assert_eq!(campaign.unwrap().unwrap_err(), CampaignError::Stopped);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn campaign_that_races_the_end_of_the_driver_is_stopped() {
+    for round in 0..rounds(20_000) {
+        let (election, server) = election();
+        let clone = election.clone();
+        let worker = tokio::spawn(async move {
+            loop {
+                if let Err(error) = clone.try_campaign().await {
+                    return error;
+                }
+                tokio::task::yield_now().await;
+            }
+        });
+        for _ in 0..round % 2000 * 3 {
+            std::hint::spin_loop();
+        }
+        if round % 2 == 0 {
+            election.shutdown(60 * SECOND).await;
+        } else {
+            server.state().releases.once(Behavior::Panic);
+        }
+        let ended = timeout(60 * SECOND, worker).await.expect("no try hangs");
+        assert_eq!(ended.unwrap(), CampaignError::Stopped);
+    }
 }
