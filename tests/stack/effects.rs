@@ -232,10 +232,10 @@ fn each_setting_names_a_test_of_its_effect() {
 }
 
 /// Builds a stack with these settings, through the method that the builder has for them.
-fn in_code(config: PartConfig) -> StackHandle {
+fn in_code(config: PartConfig, registry: &Registry) -> StackHandle {
     macro_rules! built {
         ($stack:expr) => {
-            $stack.build().unwrap().handle().clone()
+            $stack.registry(registry).build().unwrap().handle().clone()
         };
     }
     let (client, server) = (Stack::client("a"), Stack::server("a"));
@@ -307,7 +307,8 @@ fn textbook_line_of_a_file_equals_the_constructor() {
     let textbook = textbook.consecutive_failures(NonZeroU32::new(5));
     let in_file = settings(stack.handle(), "breaker");
     assert_eq!(in_file, textbook.clone().into());
-    assert_eq!(in_file, settings(&in_code(textbook.into()), "breaker"));
+    let built = in_code(textbook.into(), &Registry::new());
+    assert_eq!(in_file, settings(&built, "breaker"));
 }
 
 #[test]
@@ -390,7 +391,7 @@ async fn each_setting_alone_is_seen_however_it_is_set() {
         let [old, new, other] = for_keys(kind, &line).await;
         assert_ne!(seen(&other), *expected, "{setting} of another key");
         for (way, stack) in [
-            ("in code", in_code(config)),
+            ("in code", in_code(config, &Registry::new())),
             ("by handle", by_handle),
             ("by file", by_file),
             ("for a key in use", old),
@@ -398,5 +399,24 @@ async fn each_setting_alone_is_seen_however_it_is_set() {
         ] {
             assert_eq!(seen(&stack), *expected, "{setting} {way}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn copied_table_of_the_sample_keeps_each_setting_of_the_code() {
+    let sample: Value = toml::from_str(include_str!("../../docs/stacks.toml")).unwrap();
+    for Row { setting, value, .. } in rows() {
+        let (kind, name) = setting.split_once('.').unwrap();
+        let keys = parse(&format!("{{ {name} = {value} }}"));
+        let config = PartConfig::deserialize(json!({ kind: keys })).expect(setting);
+        let registry = Registry::new();
+        let stack = in_code(config, &registry);
+        let before = settings(&stack, kind);
+
+        let mut samples = sample.as_object().unwrap().values();
+        let table = samples.find_map(|tables| tables.get(kind)).expect(kind);
+        let copy = json!({ "a": { kind: table } });
+        registry.apply(copy).expect(setting);
+        assert_eq!(settings(&stack, kind), before, "{setting}");
     }
 }

@@ -30,7 +30,6 @@ pub(crate) struct Setting {
     pub(crate) name: String,
     /// The value as it is written.
     text: String,
-    is_commented_out: bool,
     comment: String,
 }
 
@@ -55,7 +54,6 @@ pub(crate) fn tables() -> Vec<Table> {
             table.settings.push(Setting {
                 name: name.to_owned(),
                 text: text.to_owned(),
-                is_commented_out: code.starts_with('#'),
                 comment: if has_comment { comment } else { ENABLED }.to_owned(),
             });
         }
@@ -256,27 +254,19 @@ fn sections(tables: &[Table]) -> String {
                 Some(own) if read != default => own.to_string(),
                 _ => setting.text.clone(),
             };
+            if !UNSET.contains(&name.as_str()) {
+                let shown = PartConfig::deserialize(json!({ kind: { name: parse(&value) } }));
+                assert_eq!(shown.expect(name), default, "{kind}.{name}");
+            }
             let clauses = setting.comment.split("; ");
             let clauses = clauses.filter(|clause| !clause.starts_with("follows "));
             let comment = clauses.collect::<Vec<_>>().join("; ");
-            let start = if !setting.is_commented_out && is_written(&default, setting) {
-                ""
-            } else {
-                "# "
-            };
             if setting.comment != ENABLED {
-                writeln!(text, "{start}{name} = {value} # {comment}").unwrap();
+                writeln!(text, "# {name} = {value} # {comment}").unwrap();
             }
         }
     }
     text
-}
-
-/// Returns true if the default settings are written with this one, perhaps under a former name.
-fn is_written(default: &PartConfig, setting: &Setting) -> bool {
-    let (mut written, value) = (json!(default), json!(parse(&setting.text)));
-    let keys = written[default.kind()].as_object_mut().unwrap();
-    keys.insert(setting.name.clone(), value).is_some() || PartConfig::deserialize(written).is_err()
 }
 
 fn path(name: &str) -> std::path::PathBuf {

@@ -135,18 +135,10 @@ pub(crate) fn with_all_defaults() -> String {
 }
 
 #[test]
-fn no_active_line_of_the_sample_turns_a_protection_off() {
-    let off = json!(["never", "off", "ignore", "0s", "100%", false, 0, [], {}]);
+fn only_the_names_of_the_tables_are_active() {
     let sample: BTreeMap<String, Map<String, Value>> = toml::from_str(SAMPLE).unwrap();
     for (kind, table) in sample.values().flatten() {
-        for (name, value) in table.as_object().unwrap() {
-            // Injected faults and dry runs are not protections.
-            let may_be_off = kind == "chaos" || name == "trial";
-            assert!(
-                may_be_off || !off.as_array().unwrap().contains(value),
-                "{kind}.{name}"
-            );
-        }
+        assert_eq!(*table, json!({}), "{kind}");
     }
 }
 
