@@ -25,6 +25,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The program of a replica. It does nothing unless the test below starts it.
 #[tokio::test]
+#[ignore = "a process of the test below"]
 async fn replica_process() {
     let Ok(settings) = env::var("MAINSTAY_REPLICA") else {
         return;
@@ -142,7 +143,7 @@ async fn history_of_killed_processes_is_linearizable() {
         let settings = serde_json::to_string(&(id, port, proxy.address())).unwrap();
         let command = Command::new("env").args([format!("MAINSTAY_REPLICA={settings}")]);
         let command = command.args([env::current_exe().unwrap()]);
-        let command = command.args(["--exact", "kills::replica_process"]);
+        let command = command.args(["--ignored", "--exact", "kills::replica_process"]);
         replicas.push(Server::start(command, port, logs.path().join(id.to_string())).await);
         links.push((
             id,
