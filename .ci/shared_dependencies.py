@@ -3,6 +3,8 @@
 A dependency is shared if its types or its global state pass between a user's code and ours. With two versions of
 such a crate, the user's program does not compile, or silently loses metrics, spans or the causes of errors.
 `cargo update` cannot find this, because it stays within the ranges of our manifests.
+
+It also fails if `tests/middleware` does not use the newest version of a crate whose code the guide shows.
 """
 
 import re
@@ -23,6 +25,7 @@ SHARED = [
     # The drivers of the stores.
     *("deadpool-postgres", "etcd-client", "k8s-openapi", "kube", "redis", "sqlx", "tokio-postgres"),
 ]
+MIDDLEWARE = ["axum-login", "axum-sqlx-tx", "tower-sessions"]
 
 
 def series(version: str) -> str:
@@ -57,11 +60,22 @@ def newest() -> dict[str, str]:
     with tempfile.TemporaryDirectory() as folder:
         for arguments in (
             ["init", "--lib", "--vcs=none", "--name=user"],
-            ["add", "--ignore-rust-version", "--no-default-features", *SHARED],
+            ["add", "--ignore-rust-version", "--no-default-features", *SHARED, *MIDDLEWARE],
         ):
             subprocess.run(["cargo", "--quiet", *arguments], cwd=folder, check=True)
         added = tomllib.loads(Path(folder, "Cargo.toml").read_text(encoding="utf-8"))["dependencies"]
-    return {name: added[name]["version"] for name in SHARED}
+    return {name: added[name]["version"] for name in added}
+
+
+def outdated_middleware(versions: dict[str, str]) -> list[str]:
+    """Returns a message for each middleware that is tested with an older series."""
+    tested = tomllib.loads((ROOT / "tests/middleware/Cargo.toml").read_text(encoding="utf-8"))["dev-dependencies"]
+    return [
+        f"`cargo add` chooses {name} {versions[name]}, but tests/middleware uses {tested[name]}; "
+        "update it, and the pages that name that version"
+        for name in MIDDLEWARE
+        if series(versions[name]) != series(tested[name])
+    ]
 
 
 def main() -> None:
@@ -75,8 +89,11 @@ def main() -> None:
         if series(versions[name]) not in known
     ]
     if faults:
-        sys.exit("\n".join([*faults, "support the new version beside the old one; see docs/decisions/dependencies.md"]))
-    print(f"the newest versions of all {len(SHARED)} shared dependencies are supported")
+        faults.append("support the new version beside the old one; see docs/decisions/dependencies.md")
+    faults += outdated_middleware(versions)
+    if faults:
+        sys.exit("\n".join(faults))
+    print(f"the newest versions of all {len(SHARED)} shared dependencies are supported, and the middleware is current")
 
 
 if __name__ == "__main__":

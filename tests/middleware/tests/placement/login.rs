@@ -4,6 +4,7 @@ use std::convert::Infallible;
 
 use axum::Router;
 use axum::extract::Request;
+use axum::middleware::map_request;
 use axum::routing::{MethodRouter, post};
 use axum_login::{AuthManagerLayerBuilder, AuthSession, AuthUser, AuthnBackend, login_required};
 use mainstay::idempotency::IdempotencyConfig;
@@ -15,13 +16,13 @@ use crate::client::Status::{Fresh, Replay};
 use crate::session_store::{Sessions, add_item, add_item_and_save};
 
 #[derive(Clone, Debug)]
-struct User;
+pub struct User(pub u32);
 
 impl AuthUser for User {
     type Id = u32;
 
     fn id(&self) -> u32 {
-        1
+        self.0
     }
 
     fn session_auth_hash(&self) -> &[u8] {
@@ -30,27 +31,28 @@ impl AuthUser for User {
 }
 
 #[derive(Clone)]
-struct Users;
+pub struct Backend;
 
-impl AuthnBackend for Users {
+impl AuthnBackend for Backend {
     type User = User;
     type Credentials = ();
     type Error = Infallible;
 
     async fn authenticate(&self, (): ()) -> Result<Option<User>, Infallible> {
-        Ok(Some(User))
+        Ok(None)
     }
 
-    async fn get_user(&self, _: &u32) -> Result<Option<User>, Infallible> {
-        Ok(Some(User))
+    async fn get_user(&self, id: &u32) -> Result<Option<User>, Infallible> {
+        Ok(Some(User(*id)))
     }
 }
 
 /// Returns a store with the session of a user who has logged in.
 async fn log_in() -> Sessions {
     let mut sessions = Sessions::new().await;
-    let manager = AuthManagerLayerBuilder::new(Users, sessions.layer()).build();
-    let handler = post(async |mut session: AuthSession<Users>| session.login(&User).await.unwrap());
+    let manager = AuthManagerLayerBuilder::new(Backend, sessions.layer()).build();
+    let handler =
+        post(async |session: AuthSession<Backend>| session.login(&User(1)).await.unwrap());
     let app = Router::new().route("/login", handler).layer(manager);
     let reply = Client::without_key(app).path("/login").send().await;
     sessions.follow(reply.cookie().unwrap());
@@ -58,8 +60,8 @@ async fn log_in() -> Sessions {
 }
 
 fn guest(sessions: &Sessions, side: Side, keys: Keys, handler: MethodRouter) -> Client {
-    let manager = AuthManagerLayerBuilder::new(Users, sessions.layer()).build();
-    let middleware = (manager, login_required!(Users));
+    let manager = AuthManagerLayerBuilder::new(Backend, sessions.layer()).build();
+    let middleware = (manager, login_required!(Backend), map_request(copy_user));
     Client::new(place(middleware, side, keys, handler))
 }
 
@@ -69,9 +71,14 @@ fn client(sessions: &Sessions, side: Side, handler: MethodRouter) -> Client {
     guest(sessions, side, keys, handler).header("cookie", &sessions.cookie())
 }
 
+async fn copy_user(auth: AuthSession<Backend>, mut request: Request) -> Request {
+    request.extensions_mut().insert(auth.user().await.unwrap());
+    request
+}
+
 fn user_id(request: &Request) -> Option<String> {
-    let session: &AuthSession<Users> = request.extensions().get()?;
-    Some(session.user.as_ref()?.id().to_string())
+    let user: &User = request.extensions().get()?;
+    Some(user.id().to_string())
 }
 
 // Row: authentication, roles and other checks of the caller

@@ -27,3 +27,4 @@ mod transactions;
 mod body_limit;
 mod cookies;
 mod nest;
+mod page;
