@@ -327,6 +327,7 @@ pub mod benchmarks {}
     doc = "[migrating.md#circuit-breakers]: crate::guide::migrating#circuit-breakers",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
     doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
+    doc = "[status.md#which-checks-are-essential]: crate::guide::status#which-checks-are-essential",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/breaker.md"))]
@@ -518,6 +519,11 @@ pub mod clients {}
         doc = "[mainstay::coordination::QuorumLease#several-nodes-in-one-process]: crate::guide::features"
     ),
     doc = "[mainstay::coordination::QuorumLease#several-nodes-in-one-process]: crate::coordination::QuorumLease#several-nodes-in-one-process",
+    cfg_attr(
+        not(feature = "shutdown"),
+        doc = "[mainstay::shutdown::Shutdown::leader]: crate::guide::features"
+    ),
+    doc = "[mainstay::shutdown::Shutdown::leader]: crate::shutdown::Shutdown::leader",
     doc = "[measurements/figures.md#lease-the-time-without-a-leader]: crate::guide::elsewhere#docs-measurements-figures-md",
     cfg_attr(
         docsrs,
@@ -648,8 +654,10 @@ pub mod features {}
     doc = "[examples/quorum.rs]: crate::guide::elsewhere#examples-quorum-rs",
     doc = "[examples/six_layers.rs]: crate::guide::elsewhere#examples-six_layers-rs",
     doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
     doc = "[grpc.md#users-roles-and-idempotency-keys]: crate::guide::grpc#users-roles-and-idempotency-keys",
     doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[idempotency.md#defaults]: crate::guide::idempotency#defaults",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
     doc = "[limits.md]: crate::guide::limits",
     doc = "[limits.md#a-quota]: crate::guide::limits#a-quota",
@@ -659,11 +667,15 @@ pub mod features {}
     doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
     doc = "[servers.md]: crate::guide::servers",
     doc = "[servers.md#idempotency-keys]: crate::guide::servers#idempotency-keys",
+    doc = "[servers.md#limits-of-idempotency-keys]: crate::guide::servers#limits-of-idempotency-keys",
+    doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
+    doc = "[servers.md#the-scope-with-axum-login]: crate::guide::servers#the-scope-with-axum-login",
     doc = "[servers.md#your-other-middleware]: crate::guide::servers#your-other-middleware",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
+    doc = "[status.md#which-checks-are-essential]: crate::guide::status#which-checks-are-essential",
+    doc = "[status.md#your-own-shutdown]: crate::guide::status#your-own-shutdown",
     doc = "[tracing.md]: crate::guide::tracing",
     doc = "[tracing.md#messages-without-http]: crate::guide::tracing#messages-without-http",
-    doc = "[upgrading.md#from-0114]: crate::guide::upgrading#from-0114",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/first-steps.md"))]
@@ -995,6 +1007,7 @@ pub mod recipes {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[stability.md#pin-a-commit]: crate::guide::stability#pin-a-commit",
+    doc = "[stability.md#platforms]: crate::guide::stability#platforms",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/releasing.md"))]
@@ -1260,6 +1273,7 @@ pub mod tracing {}
     doc = "[frameworks.md#poem]: crate::guide::frameworks#poem",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[grpc.md#single-layers]: crate::guide::grpc#single-layers",
+    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
     doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
     doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
@@ -1302,6 +1316,7 @@ pub mod troubleshooting {}
     doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
+    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
     doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
     doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
     cfg_attr(
@@ -1343,6 +1358,7 @@ pub mod troubleshooting {}
     doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[scheduled-jobs.md#in-a-service-that-keeps-running]: crate::guide::scheduled_jobs#in-a-service-that-keeps-running",
+    doc = "[servers.md#limits-of-idempotency-keys]: crate::guide::servers#limits-of-idempotency-keys",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[servers.md#your-other-middleware]: crate::guide::servers#your-other-middleware",
     doc = "[stacks.toml]: crate::guide::stack_settings",

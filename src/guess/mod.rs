@@ -21,6 +21,7 @@
 //! | **the names of tower's and tower-http's layers** | whether a rejection releases an idempotency key | the key stays claimed | `type_names` |
 //! | **the name of octocrab's body** | whether a clone is a whole request | the body's public name still matches | `tests/sdks/tests` |
 //! | the names of tonic's `Channel` and of its error | whether a timeout ends the wait for readiness | only a deadline ends that wait | `type_names`, `tests/grpc/stalled_channel.rs` |
+//! | the name of tonic's `InterceptedService`, which is ready whenever its inner service is | the same, for a channel inside an interceptor | only a deadline ends that wait | `type_names`, `tests/recipes/pages/stalled_channel` |
 //! | the names of `Response` and `Identity` | two warnings | a warning is missing | `type_names` |
 //! | the names of the clients' errors | a warning about a missing feature | the warning is missing | `client_errors` |
 //! | the names of reqwest's body and URL extension | a warning about redirects | the warning is missing, or false | `tests/cache/redirects.rs` |

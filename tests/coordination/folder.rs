@@ -428,3 +428,21 @@ async fn pause_between_tries_lets_a_waiting_node_lead() {
     assert!(election.try_campaign().await.unwrap().is_none());
     assert_eq!(waiting.await.unwrap().unwrap().token(), token(2));
 }
+
+#[test]
+fn ttl_ends_a_blocked_leaders_term_but_not_its_lock() {
+    if passes_in_own_process("folder::ttl_ends_a_blocked_leaders_term_but_not_its_lock") {
+        return;
+    }
+    let folder = Folder::new();
+    let runtime = runtime();
+    runtime.block_on(async {
+        let election = LeaderElection::in_folder("invoices", &folder.0).unwrap();
+        let guard = election.campaign().await.unwrap();
+        // The time passes, but the election's task does not run.
+        tokio::time::advance(60 * SECOND).now_or_never();
+        assert!(!guard.is_valid());
+    });
+    let next = folder.lease().acquire(None).now_or_never();
+    assert!(matches!(next, Some(Err(AcquireError::Taken { .. }))));
+}

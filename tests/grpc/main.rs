@@ -21,4 +21,5 @@ mod time_left;
 #[path = "../tonic_fixtures/mod.rs"]
 mod tonic_fixtures;
 mod tonic_stack;
+mod uploads;
 mod whole_calls;

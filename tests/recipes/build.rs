@@ -12,13 +12,14 @@ const PAGES: [(&str, &str); 3] = [
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 6] = [
+const PAGES_BY_SECTION: [(&str, &str); 7] = [
     ("", "../../docs/recipes.md"),
     ("clients-", "../../docs/clients.md"),
     ("first-steps-", "../../docs/first-steps.md"),
     ("grpc-", "../../docs/grpc.md"),
     ("migrating-", "../../docs/migrating.md"),
     ("servers-", "../../docs/servers.md"),
+    ("status-", "../../docs/status.md"),
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -1,4 +1,4 @@
-//! The remedies and limits in the docs of the breaker, retry and idempotency layers.
+//! The remedies and limits in the docs of the breaker, bulkhead, retry and idempotency layers.
 
 use std::future::pending;
 use std::io;
@@ -10,6 +10,7 @@ use axum::routing::{MethodRouter, post};
 use futures::future::join_all;
 use http::{Request, Response, StatusCode};
 use mainstay::breaker::{BreakerConfig, Cancelled};
+use mainstay::bulkhead::BulkheadConfig;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::stack::{FunctionStack, Outage as _, Stack};
 use mainstay::{Attempt, Executed};
@@ -130,4 +131,26 @@ async fn in_flight_forwarded_as_503_is_an_unknown_outcome() {
         .await;
     assert_eq!(result.outage(), Some(Executed::Unknown));
     assert_eq!(result.unwrap().status(), 503);
+}
+
+/// Returns the successes of 450 calls of 300 ms, with a deadline of 1 s. The bulkhead fits 300.
+async fn successes_under_overload(bulkhead: BulkheadConfig) -> usize {
+    let stack = Stack::plain_client("db").deadline(SECOND);
+    let stack: FunctionStack = stack.bulkhead(bulkhead).build().unwrap().into();
+    let query = async || {
+        sleep(300 * MS).await;
+        io::Result::Ok(())
+    };
+    let calls = (0..450).map(async |number| {
+        sleep(number * SECOND / 15).await;
+        stack.run(query).await
+    });
+    join_all(calls).await.into_iter().flatten().count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn max_wait_must_leave_time_for_the_call() {
+    let queued = BulkheadConfig::from(3).queue(30);
+    assert!(successes_under_overload(queued.clone()).await < 150);
+    assert!(successes_under_overload(queued.max_wait(650 * MS)).await >= 290);
 }

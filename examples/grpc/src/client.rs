@@ -34,6 +34,7 @@ pub fn connect(address: SocketAddr, token: &str) -> Result<Stock, BoxError> {
         .around_call(authorize)
         .build()?;
     let channel = Endpoint::from_shared(format!("http://{address}"))?
+        // With TLS, also set `ClientTlsConfig::timeout`, for the handshake.
         .connect_timeout(Duration::from_secs(1))
         .connect_lazy();
     Ok(StockClient::new(stack.boxed(channel)))

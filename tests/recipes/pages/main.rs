@@ -35,6 +35,12 @@ mod merging {
     include!(concat!(env!("OUT_DIR"), "/merging.rs"));
 }
 
+mod own_shutdown {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/status-your-own-shutdown.rs"));
+}
+
 mod scatter {
     mod tests;
 

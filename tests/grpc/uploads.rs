@@ -1,0 +1,119 @@
+//! The advice on uploads in `docs/grpc.md`.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use mainstay::stack::TonicChannel;
+use mainstay::{grpc, retry::RetryLayer, timeout::TimeoutLayer};
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tonic::transport::{Channel, Server};
+use tonic::{Code, Request, Response, Status, Streaming, body::Body};
+use tower::{Layer as _, service_fn};
+
+use crate::connection::connection;
+use crate::support::{MS, SECOND};
+use crate::tonic_fixtures::BytesCodec;
+
+const END: &str = "end";
+
+#[derive(Clone, Default)]
+struct Storage {
+    needs_end: bool,
+    time_per_piece: Duration,
+    /// The number of pieces in each saved upload.
+    saved: watch::Sender<Vec<u32>>,
+}
+
+impl Storage {
+    async fn store(self, request: Request<Streaming<Bytes>>) -> Result<Response<Bytes>, Status> {
+        let mut messages = request.into_inner();
+        let mut pieces = 0;
+        loop {
+            match messages.message().await? {
+                Some(message) if message != END => pieces += 1,
+                None if self.needs_end => return Err(Status::aborted("incomplete")),
+                _ => break,
+            }
+            sleep(self.time_per_piece).await;
+        }
+        self.saved.send_modify(|saved| saved.push(pieces));
+        Ok(Response::new(Bytes::new()))
+    }
+
+    fn serve(&self) -> Channel {
+        let storage = self.clone();
+        let method = service_fn(move |request| storage.clone().store(request));
+        let service = service_fn(move |request: http::Request<Body>| {
+            let method = method.clone();
+            async move {
+                let mut server = tonic::server::Grpc::new(BytesCodec);
+                Ok::<_, Infallible>(server.client_streaming(method, request).await)
+            }
+        });
+        let (channel, incoming) = connection();
+        tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
+        channel
+    }
+}
+
+fn client(channel: &Channel, limit: Duration, idle: Option<Duration>) -> TonicChannel {
+    let retry = RetryLayer::grpc("files", 3).unwrap();
+    let timeout = TimeoutLayer::grpc("files", limit).unwrap();
+    let Some(idle) = idle else {
+        return TonicChannel::new(grpc::channel((retry, timeout)).layer(channel.clone()));
+    };
+    let timeout = timeout.while_uploading(idle).unwrap();
+    TonicChannel::new(grpc::channel((retry, timeout)).layer(channel.clone()))
+}
+
+/// Sends ten pieces and the end, each after a `pause`. Returns once the handler has ended too.
+async fn upload(client: TonicChannel, pause: Duration) -> Code {
+    let messages = stream::iter(["piece"; 10].into_iter().chain([END]).map(Bytes::from));
+    let messages = messages.then(move |message| async move {
+        sleep(pause).await;
+        message
+    });
+    let mut client = tonic::client::Grpc::new(client);
+    client.ready().await.unwrap();
+    let path = "/kit.Kit/Upload".parse().unwrap();
+    let call = client.client_streaming(Request::new(messages), path, BytesCodec);
+    let code = call.await.map_or_else(|status| status.code(), |_| Code::Ok);
+    sleep(60 * SECOND).await;
+    code
+}
+
+#[tokio::test(start_paused = true)]
+async fn cut_upload_is_saved_unless_the_server_needs_its_end() {
+    for (needs_end, saved) in [(false, vec![3, 10]), (true, vec![10])] {
+        let storage = Storage {
+            needs_end,
+            ..Storage::default()
+        };
+        let channel = storage.serve();
+        let calls = client(&channel, 2 * SECOND, None);
+        let uploads = client(&channel, 60 * SECOND, None);
+        assert_eq!(upload(calls, 600 * MS).await, Code::DeadlineExceeded);
+        assert_eq!(upload(uploads, 600 * MS).await, Code::Ok);
+        assert_eq!(*storage.saved.borrow(), saved);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn while_uploading_covers_the_sending_but_not_the_reading() {
+    let storage = Storage {
+        time_per_piece: SECOND,
+        ..Storage::default()
+    };
+    let channel = storage.serve();
+    for (limit, pause, code) in [
+        (60 * SECOND, 9 * SECOND, Code::Ok),
+        (60 * SECOND, MS, Code::Ok),
+        (2 * SECOND, MS, Code::DeadlineExceeded),
+    ] {
+        let client = client(&channel, limit, Some(10 * SECOND));
+        assert_eq!(upload(client, pause).await, code, "{limit:?}, {pause:?}");
+    }
+}
