@@ -1,5 +1,7 @@
 //! How an election ends, and that it leaves nothing behind.
 
+use std::sync::{Arc, OnceLock};
+
 use futures::FutureExt as _;
 use mainstay::coordination::{
     CampaignError, ElectionConfig, FencingToken, LeaderElection, Resigned, TokioClock, Unsealed,
@@ -134,6 +136,40 @@ async fn campaign_sends_no_request_once_a_shutdown_has_begun() {
     // The driver has not run yet, so its channel is still open.
     let campaign = election.campaign().now_or_never();
     assert_eq!(campaign.unwrap().unwrap_err(), CampaignError::Stopped);
+}
+
+/// Starts a campaign when it is dropped, and records whether that campaign is stopped at once.
+struct CampaignOnDrop {
+    election: Arc<OnceLock<LeaderElection>>,
+    is_stopped: Arc<OnceLock<bool>>,
+}
+
+impl Drop for CampaignOnDrop {
+    fn drop(&mut self) {
+        let result = self.election.get().unwrap().campaign().now_or_never();
+        let is_stopped = matches!(result, Some(Err(CampaignError::Stopped)));
+        self.is_stopped.set(is_stopped).unwrap();
+    }
+}
+
+#[test]
+fn campaign_sends_no_request_while_the_driver_is_dropped() {
+    let election = Arc::new(OnceLock::new());
+    let is_stopped = Arc::new(OnceLock::new());
+    let campaign = CampaignOnDrop {
+        election: Arc::clone(&election),
+        is_stopped: Arc::clone(&is_stopped),
+    };
+    // The driver drops its seal before it closes its channel.
+    let config = ElectionConfig::default().sealing(move |_: FencingToken| {
+        let _owned = &campaign;
+        async { Ok::<(), Unsealed>(()) }
+    });
+    runtime().block_on(async {
+        let store = LeaseServer::new().store(1, TokioClock::new());
+        election.get_or_init(|| LeaderElection::new("billing", store, config).unwrap());
+    });
+    assert_eq!(is_stopped.get(), Some(&true));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
