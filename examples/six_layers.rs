@@ -67,7 +67,7 @@ fn app() -> Result<Router, BoxError> {
         BreakerLayer::http("shop", breaker)?,
         // Below the retry, so that each attempt has its own time limit.
         TimeoutLayer::http("shop", 2 * SECOND)?,
-        // Innermost, so that no other layer can retry or cancel a handler that has a key.
+        // Innermost, so that no other layer can retry or cancel a POST or PATCH that has a key.
         // With several users, write `.scope(..)`, or one user can get another's response.
         keys.single_tenant(),
     ));

@@ -1222,6 +1222,7 @@ pub mod testing {}
     doc = "",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
     doc = "[errors.md#has-the-request-run]: crate::guide::errors#has-the-request-run",
+    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
     doc = "[idempotency.md]: crate::guide::idempotency",
     cfg_attr(
         not(feature = "deadline"),

@@ -283,7 +283,8 @@
 //! # In a stack
 //! Place the bulkhead
 //!
-//! - inside the retry layer, so that a call holds no permit while it waits for a retry,
+//! - inside the retry layer, so that a call holds no permit while it waits for a retry
+//!   ([except with `UntilBodyEnd`](crate::guide::bulkhead#how-it-works)),
 //! - outside the breaker and the attempt timeout, so that waiting for a permit does not count as a
 //!   failure of the service.
 

@@ -28,8 +28,8 @@ impl<L, X> TimeoutLayer<L, X> {
     /// | between two chunks | `idle` |
     /// | after the last chunk | the limit of this layer, from the start |
     ///
-    /// The limit can therefore be as short as the response time of the service. The caller's
-    /// deadline ends the call in every phase.
+    /// The limit must cover the service's work after the last chunk is sent, including the data
+    /// that the service has not read yet. The caller's deadline ends the call in every phase.
     ///
     /// | The upload stalls because | Kind | For retry and breaker |
     /// |---|---|---|
