@@ -364,26 +364,35 @@ async fn next_process_leads_at_once_after_a_kill() {
 }
 
 /// Cancels `call` while its disk work waits for the only blocking thread, and then releases.
-fn assert_release_waits_for(call: impl AsyncFnOnce(&mut FolderLease)) {
+fn assert_release_stops(call: impl AsyncFnOnce(&mut FolderLease)) {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.max_blocking_threads(1).build().unwrap();
     let folder = Folder::new();
     let mut lease = folder.lease();
+    let (unblock, blocked) = std::sync::mpsc::channel::<()>();
     runtime.block_on(async {
         lease.acquire(None).await.unwrap();
-        let (unblock, blocked) = std::sync::mpsc::channel::<()>();
         tokio::task::spawn_blocking(move || blocked.recv());
         assert!(call(&mut lease).now_or_never().is_none());
-        // The second release must wait too, although the first one was cancelled.
-        for _ in 0..2 {
-            assert!(lease.release().now_or_never().is_none());
-        }
-        drop(unblock);
-        lease.release().await;
+        assert!(lease.release().now_or_never().is_some());
     });
-    // Outside of a runtime, this request does not queue behind the cancelled work.
-    let next = folder.lease().acquire(None).now_or_never();
-    assert!(matches!(next, Some(Ok(_))), "{next:?}");
+    // Outside of a runtime, this request needs no blocking thread.
+    let next = || folder.lease().acquire(None).now_or_never().unwrap();
+    assert_eq!(next().unwrap().token, token(2));
+
+    // The cancelled call does not lock the folder later either, which would use up a token.
+    drop(unblock);
+    runtime.block_on(runtime.spawn_blocking(|| ())).unwrap();
+    assert_eq!(next().unwrap().token, token(3));
+}
+
+#[test]
+fn futures_of_the_lease_keep_their_auto_traits() {
+    fn check(_: impl Send + Sync + std::panic::RefUnwindSafe) {}
+    let mut lease = Folder::new().lease();
+    check(lease.acquire(None));
+    check(lease.renew());
+    check(lease.release());
 }
 
 #[test]
@@ -391,8 +400,8 @@ fn cancelled_call_leaves_no_lock_after_the_release() {
     if passes_in_own_process("folder::cancelled_call_leaves_no_lock_after_the_release") {
         return;
     }
-    assert_release_waits_for(async |lease| drop(lease.acquire(None).await));
-    assert_release_waits_for(async |lease| drop(lease.renew().await));
+    assert_release_stops(async |lease| drop(lease.acquire(None).await));
+    assert_release_stops(async |lease| drop(lease.renew().await));
 }
 
 #[test]

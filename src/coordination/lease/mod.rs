@@ -1,5 +1,6 @@
 //! Lease stores: the trait, its errors, and the store that uses a folder.
 
+mod disk_work;
 mod folder;
 mod mount;
 mod store;
