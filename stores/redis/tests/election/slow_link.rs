@@ -4,12 +4,12 @@ use std::future::pending;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use mainstay::coordination::LeaderElection;
-use mainstay_redis::RedisConnection;
+use mainstay::coordination::{LeaderElection, LeaseStore as _, TimingConfig};
+use mainstay_redis::{RedisConfig, RedisConnection, RedisLease};
 use mainstay_store_tests::comeback::until_ok;
-use mainstay_store_tests::{Distance, Route, Stopwatch, Weather, redis};
+use mainstay_store_tests::{Distance, Proxy, Route, Stopwatch, Weather, redis};
 use redis::AsyncCommands as _;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::support::connect;
 
@@ -57,4 +57,26 @@ async fn slow_node_lets_a_healthy_node_lead_and_recovers() {
     let redis = redis(&["--appendonly", "no"]).await;
     let case = |millis| take_over(redis.server.address(), Duration::from_millis(millis));
     tokio::join!(case(600), case(1500), case(2500));
+}
+
+#[tokio::test]
+async fn cancelled_requests_count_and_a_quick_link_wins_at_once() {
+    let redis = redis(&["--appendonly", "no"]).await;
+    let proxy = Proxy::new(redis.server.address()).await;
+    let open = async || RedisConnection::open(format!("redis://{}/", proxy.address())).await;
+    // With this ttl, no command times out, and a busy machine does not look like a slow link.
+    let timing = TimingConfig::default().ttl(Duration::from_secs(600));
+    let config = RedisConfig::default().timing(timing);
+    let mut lease = RedisLease::new("job", until_ok(open).await, config).unwrap();
+    assert_eq!(lease.acquire(None).await.unwrap().token.number(), 1);
+
+    proxy.freeze();
+    for _ in 0..20 {
+        let request = timeout(Duration::from_millis(5), lease.acquire(None));
+        request.await.unwrap_err();
+    }
+    proxy.heal();
+    // Each request that was sent has used up a token.
+    let token = lease.acquire(None).await.unwrap().token.number();
+    assert!(token <= 6, "{token}");
 }
