@@ -8,6 +8,7 @@ use mainstay::coordination::{CampaignError, LeaderElection};
 use tokio::time::{Instant, advance, interval, sleep, timeout, timeout_at};
 
 use super::fixtures::{Behavior, GRAIN, LeaseServer, election, settle, timing};
+use crate::fixtures::token;
 use crate::support::{MS, SECOND};
 
 fn with_slow_release() -> (LeaderElection, LeaseServer) {
@@ -81,6 +82,13 @@ async fn try_after_a_rejected_renewal_returns_at_once() {
     let (election, server) = with_slow_release();
     server.state().renewals.once(Behavior::Lost);
     election.campaign().await.unwrap().lost().await;
+    assert_none_at_once(&election);
+}
+
+#[tokio::test(start_paused = true)]
+async fn try_after_a_superseded_term_returns_at_once() {
+    let (election, _server) = with_slow_release();
+    election.campaign().await.unwrap().superseded_by(token(7));
     assert_none_at_once(&election);
 }
 
