@@ -14,11 +14,11 @@ pub(super) struct DiskWork(Option<Call>);
 
 struct Call {
     /// The work, until a thread starts it.
-    queued: Arc<Lock<Option<Work>>>,
+    queued: Arc<Lock<Option<BlockingFn>>>,
     task: JoinHandle<()>,
 }
 
-type Work = Box<dyn FnOnce() + Send>;
+type BlockingFn = Box<dyn FnOnce() + Send>;
 
 impl DiskWork {
     /// Runs `work` on a thread for blocking work. Without a tokio runtime, runs it on this thread.
@@ -34,7 +34,9 @@ impl DiskWork {
         let result = Arc::new(Lock::new(None));
         let slot = Arc::clone(&result);
         let call = Call::spawn(&runtime, Box::new(move || *slot.lock() = Some(work())));
-        drop((&mut self.0.insert(call).task).await);
+        // Store the call first, so that `stop` finds it if this future is dropped.
+        let call = self.0.insert(call);
+        drop((&mut call.task).await);
         self.0 = None;
         result.lock().take()
     }
@@ -59,7 +61,7 @@ impl fmt::Debug for DiskWork {
 }
 
 impl Call {
-    fn spawn(runtime: &Handle, work: Work) -> Self {
+    fn spawn(runtime: &Handle, work: BlockingFn) -> Self {
         let queued = Arc::new(Lock::new(Some(work)));
         let slot = Arc::clone(&queued);
         let task = runtime.spawn_blocking(move || {
