@@ -5,6 +5,7 @@ mod support;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use mainstay::coordination::{AcquireError, FencingToken, LeaseStore as _, Timing, TimingConfig};
 use mainstay_postgres::{Database, Error, Fence, PostgresLease};
 use mainstay_store_tests::{Candidates, Stopwatch, campaign, rounds};
@@ -103,6 +104,43 @@ async fn idle_timeout_of_a_fence_ends_with_its_transaction() {
         let found: String = client.query_one(show, &[]).await.unwrap().get(0);
         assert_eq!(found, before);
     }
+}
+
+/// Widens the race of two inserts: each pauses after its check for a conflict. The unique indexes
+/// are rebuilt, so that PostgreSQL updates them after the slow one.
+const SLOW_INSERTS: [&str; 4] = [
+    "CREATE FUNCTION slowly(token bigint) RETURNS bigint IMMUTABLE LANGUAGE plpgsql AS
+     'BEGIN IF token = 0 THEN PERFORM pg_sleep(0.05); END IF; RETURN token; END'",
+    "CREATE INDEX ON mainstay.leases (slowly(token))",
+    "REINDEX INDEX CONCURRENTLY mainstay.leases_pkey",
+    "REINDEX INDEX CONCURRENTLY mainstay.leases_name_token_key",
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_campaigns_for_a_new_lock_cause_no_error() {
+    let postgres = Postgres::start().await;
+    postgres.database().await;
+    let client = postgres.patient_pool().get().await.unwrap();
+    for statement in SLOW_INSERTS {
+        client.batch_execute(statement).await.unwrap();
+    }
+    // The leases of one `Database` share a connection, so each replica needs its own.
+    let replicas = [(); 8].map(|()| Database::new(postgres.patient_pool()));
+    // No term expires during the test, also on a busy machine.
+    let timing = Timing::new(TimingConfig::default().ttl(60 * TTL)).unwrap();
+    for lock in 0..20 {
+        let mut leases = replicas.each_ref().map(|database| {
+            let lease = PostgresLease::new(database, format!("job-{lock}"));
+            lease.unwrap().timing(timing)
+        });
+        let results = join_all(leases.iter_mut().map(|lease| lease.acquire(None))).await;
+        let winners = results.iter().filter(|result| result.is_ok()).count();
+        let is_loser = |result: &&_| matches!(result, Err(AcquireError::Taken { .. }));
+        let losers = results.iter().filter(is_loser).count();
+        assert_eq!((winners, losers), (1, 7), "{results:?}");
+    }
+    let log = postgres.log();
+    assert!(!log.contains("ERROR"), "{log}");
 }
 
 #[tokio::test]
