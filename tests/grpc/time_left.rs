@@ -99,6 +99,22 @@ async fn retry_sends_the_time_left() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn send_deadline_keeps_the_header_and_its_max_ends_the_call() {
+    for (max, sent) in [(Duration::MAX, 1995 * MS), (500 * MS, 500 * MS)] {
+        let (channel, attempts) = serve(|_| (HANG, Code::Ok));
+        let stack = Stack::tonic_client("kit", IdempotentMethods::default())
+            .send_deadline(DeadlineClientConfig::default().max(max));
+        let start = Instant::now();
+        call(&stack.build().unwrap().boxed(channel))
+            .await
+            .unwrap_err();
+        assert!(start.elapsed() <= sent + 5 * MS, "{:?}", start.elapsed());
+        let (_, timeout) = attempts.lock().unwrap().pop().unwrap();
+        assert_eq!(Format::GRPC_TIMEOUT.parse(timeout.as_bytes()), Some(sent));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn hedge_sends_the_time_left() {
     let (channel, attempts) = serve(|earlier| match earlier {
         ..100 => (300 * MS, Code::Ok),

@@ -34,5 +34,6 @@ mod registry;
 mod replaced;
 mod resend;
 mod scenarios;
+mod setters;
 mod shortcuts;
 mod subsets;
