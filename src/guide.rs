@@ -408,6 +408,7 @@ pub mod caching {}
     doc = "[upgrading.md#from-0113]: crate::guide::upgrading#from-0113",
     doc = "[upgrading.md#from-0114]: crate::guide::upgrading#from-0114",
     doc = "[upgrading.md#from-0115]: crate::guide::upgrading#from-0115",
+    doc = "[upgrading.md#from-0116]: crate::guide::upgrading#from-0116",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
@@ -1022,6 +1023,7 @@ pub mod releasing {}
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
+    doc = "[errors.md#why-did-it-fail]: crate::guide::errors#why-did-it-fail",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[idempotency.md]: crate::guide::idempotency",
     cfg_attr(

@@ -47,7 +47,8 @@ struct MethodList {
 }
 
 impl IdempotentMethods {
-    /// Creates a list of methods that may run twice.
+    /// Creates a list of methods that may run twice. Names are case-sensitive, and a method with a
+    /// wrong name silently gets no retries.
     ///
     /// `*` is a wildcard only as the whole name of a method, so `/shop.Stock/Get*` and `/*/*` are
     /// accepted but never match.

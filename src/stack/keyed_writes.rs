@@ -45,7 +45,8 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
     ///   passes it on. For that reason, `build` rejects `/package.Service/*` here.
     /// - `build` also rejects `/package.Service/*` in the reads. A write that is misspelt or
     ///   missing here would match it, and be retried without a key.
-    /// - A method in both lists is a keyed write.
+    /// - List a write only here. A method in both lists is a keyed write, but a
+    ///   [fallback](Self::fallback) still treats it as a read, and can hide its failure.
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn keyed_writes(
         mut self,
