@@ -10,6 +10,7 @@ mod folder;
 mod forms;
 mod leader;
 mod linearizable;
+mod local_node;
 mod next_try;
 mod quorum;
 mod slew;
