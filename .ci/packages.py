@@ -28,14 +28,25 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 URL = "https://example.com/owner/mainstay"
 PAGES = ["README.md", "docs/first-steps.md"]
 # The Rust blocks of these pages, in their order.
-FIRST_PROGRAMS = ["layers", "client", "axum_route", "server"]
-OTHER_PROGRAMS = ["existing_app", "tonic_service", "keys_server", "keys_client", "six_layers", "leader"]
+FIRST_PROGRAMS = ["layers", "client", "axum_route", "function", "server"]
+OTHER_PROGRAMS = [
+    "existing_app",
+    "tonic_service",
+    "trace_id",
+    "keys_server",
+    "keys_client",
+    "messages",
+    "six_layers",
+    "leader",
+    "lost_lock",
+]
 # The bodies of `main` for the blocks that have none.
 MAINS = {
     "axum_route": "let _ = app().unwrap();",
     "tonic_service": 'let channel = Channel::from_static("http://127.0.0.1:0").connect_lazy(); '
     "let _ = (server().unwrap(), client(channel).unwrap());",
     "existing_app": "let _ = protect(Router::new(), CorsLayer::new()).unwrap();",
+    "trace_id": "let _ = traced(Router::new()).unwrap();",
     "six_layers": 'let routes = Router::new().route("/", axum::routing::get("ok")); '
     "let _ = six_layers(routes, &Registry::new()).unwrap();",
 }
@@ -99,6 +110,7 @@ def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> No
     cargo(folder, "build", *(f"--bin={name}" for name in FIRST_PROGRAMS))
     assert output_of("layers") == "7 is in stock\n"
     output_of("axum_route")
+    assert output_of("function").startswith("the database returned")
     with subprocess.Popen([TARGET / "debug/server"]) as server:
         try:
             wait_for(port)
@@ -111,13 +123,16 @@ def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> No
 def run_with_features(folder: Path, text: str) -> None:
     """Runs the other programs, with the features that the pages name for them."""
     features = [f"--features=mainstay/{feature}" for feature in named_features(text)]
-    cargo(folder, "add", "tonic@0.14", "tonic-health@0.14")
+    cargo(folder, "add", "tonic@0.14", "tonic-health@0.14", "tracing@0.1")
     cargo(folder, "add", "tower-http@0.7", "--features=cors,trace")
     cargo(folder, "add", "tracing-subscriber@0.3", "--features=env-filter")
     cargo(folder, "build", *(f"--bin={name}" for name in OTHER_PROGRAMS), *features)
     output_of("tonic_service")
     output_of("existing_app")
+    output_of("trace_id")
+    assert output_of("messages") == "booked 4200\n" * 2
     output_of("six_layers")
+    assert output_of("lost_lock") == "writing with the fencing token 1\n"
     with subprocess.Popen([TARGET / "debug/leader"], stdout=subprocess.PIPE, text=True) as leader:
         try:
             assert leader.stdout and select.select([leader.stdout], [], [], 60)[0], "the program does not lead"

@@ -6,6 +6,8 @@ A page without a `[dependencies]` block has the README's lines, with the feature
 Pages with equal lines share a package. All packages share cargo's target folder, and start from our lock file.
 A program that is marked `no_run` needs a server or never ends, so it is only built.
 
+`page#heading` is the first program of a section. A section of the first steps adds its lines to those of the README.
+
 The short examples count as pages: their first comment names their features. `handler` is an axum handler that returns
 a `CallError`, with the README's lines. `keys` runs the server and the client of the first steps' idempotency keys.
 """
@@ -29,6 +31,15 @@ MAIN = "any-service breaker bulkhead clients coordination grpc idempotency retry
 PAGES = ["README.md", *(f"docs/{name}.md" for name in MAIN.split())]
 SHORT = "timeout retry breaker bulkhead idempotency trace six_layers quorum"
 EXAMPLES = [f"examples/{name}.rs" for name in SHORT.split()]
+FIRST_STEPS = "docs/first-steps.md"
+SECTIONS = [
+    f"{FIRST_STEPS}#An async function",
+    f"{FIRST_STEPS}#Trace context",
+    f"{FIRST_STEPS}#With messages",
+    f"{FIRST_STEPS}#A leader lock",
+    f"{FIRST_STEPS}#When the lock is lost",
+    "docs/tracing.md#With tonic",
+]
 TOKIO_FEATURE = re.compile(r"tokio's\s+feature\s+`([\w-]+)`")
 BLOCK = re.compile(r"^```(\S*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 FEATURES = set(tomllib.loads((ROOT / "Cargo.toml").read_text(encoding="utf-8"))["features"])
@@ -87,6 +98,12 @@ def dependencies(introduction: str, program: str) -> Dependencies:
     return lines
 
 
+def first_steps_dependencies(introduction: str) -> Dependencies:
+    lines = dependencies(program_of("README.md").introduction, "") | own_lines(introduction)
+    lines["mainstay"]["features"] += named_features(introduction)
+    return lines
+
+
 def manifest(name: str, lines: Dependencies) -> str:
     text = f'[workspace]\n\n[package]\nname = "{name}"\nedition = "2024"\n\n[profile.dev]\ndebug = false\n'
     for crate, line in sorted(lines.items()):
@@ -98,8 +115,12 @@ def manifest(name: str, lines: Dependencies) -> str:
 def program_of(page: str) -> Program:
     if page == "handler":
         return Program(page, program_of("README.md").introduction, HANDLER)
+    page, _, heading = page.partition("#")
     text = (ROOT / page).read_text(encoding="utf-8")
     name = Path(page).stem.lower()
+    if heading:
+        text = text[text.index(f"# {heading}\n") :]
+        name += "-" + heading.lower().replace(" ", "-")
     if page in EXAMPLES:
         return Program(f"example-{name}", text.partition("```")[0].replace("//!", ""), text)
     block = next(block for block in BLOCK.finditer(text) if block[1].startswith("rust"))
@@ -129,12 +150,9 @@ def wait_for(port: int) -> None:
 
 def build_keys(package: Path, port: int) -> dict[str, str]:
     """Builds the server and the client of the first steps. Returns their files by name."""
-    page = (ROOT / "docs/first-steps.md").read_text(encoding="utf-8").replace(":3000", f":{port}")
+    page = (ROOT / FIRST_STEPS).read_text(encoding="utf-8").replace(":3000", f":{port}")
     sections = {name: page.partition(f"### The {name}\n")[2] for name in ("server", "client")}
-    introduction = sections["server"].partition("```rust")[0]
-    lines = dependencies(program_of("README.md").introduction, "") | own_lines(introduction)
-    lines["mainstay"]["features"] += named_features(introduction)
-    create_package(package, lines)
+    create_package(package, first_steps_dependencies(sections["server"].partition("```rust")[0]))
     for name, text in sections.items():
         code = next(code for language, code in BLOCK.findall(text) if language.startswith("rust"))
         (package / f"src/bin/{name}.rs").write_text(code, encoding="utf-8")
@@ -179,7 +197,10 @@ def passes(page: str, folder: Path, packages: dict[str, Path]) -> bool:
         return True
     program = program_of(page)
     name, verb = program.name, program.verb
-    lines = dependencies(program.introduction, program.code)
+    if page.startswith(FIRST_STEPS):
+        lines = first_steps_dependencies(program.introduction)
+    else:
+        lines = dependencies(program.introduction, program.code)
     package = packages.setdefault(manifest("", lines), folder / name)
     if not package.exists():
         create_package(package, lines)
@@ -194,7 +215,7 @@ def main() -> None:
     if len(sys.argv) < 2:
         sys.exit(__doc__)
     packages: dict[str, Path] = {}
-    pages = sys.argv[2:] or ["handler", *PAGES, *EXAMPLES, "keys"]
+    pages = sys.argv[2:] or ["handler", *PAGES, *SECTIONS, *EXAMPLES, "keys"]
     failed = [page for page in pages if not passes(page, Path(sys.argv[1]), packages)]
     if failed:
         sys.exit(f"the Cargo lines of these pages are not enough: {', '.join(failed)}")

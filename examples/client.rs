@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::{Router, http::StatusCode, routing::get};
-use mainstay::stack::{SendWith, Stack};
+use mainstay::Error;
+use mainstay::stack::{CallError, SendWith, Stack};
 use tower::BoxError;
 
 #[tokio::main]
@@ -28,12 +29,15 @@ async fn main() -> Result<(), BoxError> {
 
     for call in 1..=5 {
         // `send_with` takes the place of reqwest's `send`. A GET is retried after a 500.
-        match client.get(&url).send_with(&greeter).await {
+        let result = client.get(&url).send_with(&greeter).await;
+        match result.map_err(CallError::into_error) {
             Ok(response) => {
                 let status = response.status();
                 println!("call {call}: {status} {}", response.text().await?);
             }
-            Err(error) => println!("call {call}: failed, {error}"),
+            // The query of a URL can contain a secret.
+            Err(Error::Inner(error)) => println!("call {call}: failed, {}", error.without_url()),
+            Err(rejected) => println!("call {call}: failed, {rejected}"),
         }
     }
     Ok(())

@@ -7,7 +7,7 @@
 //!   an attempt returns Ok("in stock")
 //! item 7: in stock
 //!   an attempt returns Err(NotFound)
-//! item 8: NotFound
+//! item 8: not found
 //! ```
 
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -53,7 +53,8 @@ async fn main() -> Result<(), ConfigError> {
     for item in [7, 8] {
         match stock.clone().oneshot(item).await {
             Ok(response) => println!("item {item}: {response}"),
-            Err(Error::Inner(error)) => println!("item {item}: {error:?}"),
+            Err(Error::Inner(DbError::Busy)) => println!("item {item}: busy in all attempts"),
+            Err(Error::Inner(DbError::NotFound)) => println!("item {item}: not found"),
             Err(other) => println!("item {item}: {other:?}"),
         }
     }

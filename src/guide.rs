@@ -153,12 +153,13 @@
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
-    doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[errors.md]: crate::guide::errors",
     doc = "[errors.md#a-stack-inside-another-stack]: crate::guide::errors#a-stack-inside-another-stack",
     doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
     doc = "[examples/consumer/src/ledger.rs]: crate::guide::elsewhere#examples-consumer-src-ledger-rs",
     doc = "[first-steps.md#all-six-layers]: crate::guide::first_steps#all-six-layers",
+    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
+    doc = "[first-steps.md#with-messages]: crate::guide::first_steps#with-messages",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#when-to-use-it]: crate::guide::idempotency#when-to-use-it",
     cfg_attr(
@@ -270,9 +271,9 @@ pub mod benchmarks {}
     doc = "[balancing.md]: crate::guide::balancing",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
-    doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#the-order]: crate::guide::clients#the-order",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
+    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
     cfg_attr(
         not(feature = "breaker"),
@@ -389,6 +390,8 @@ pub mod caching {}
     doc = "",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[examples/README.md]: crate::guide::elsewhere#examples-readme-md",
+    doc = "[first-steps.md]: crate::guide::first_steps",
+    doc = "[first-steps.md#when-the-lock-is-lost]: crate::guide::first_steps#when-the-lock-is-lost",
     doc = "[frameworks.md]: crate::guide::frameworks",
     doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
@@ -426,6 +429,7 @@ pub mod changelog {}
     doc = "[caching.md]: crate::guide::caching",
     doc = "[degradation.md]: crate::guide::degradation",
     doc = "[errors.md]: crate::guide::errors",
+    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
     doc = "[grpc.md]: crate::guide::grpc",
     doc = "[limits.md]: crate::guide::limits",
     cfg_attr(
@@ -475,6 +479,8 @@ pub mod clients {}
     ),
     doc = "[etcd/README.md]: crate::guide::elsewhere#stores-etcd-readme-md",
     doc = "[examples/leader_peers.rs]: crate::guide::elsewhere#examples-leader_peers-rs",
+    doc = "[first-steps.md#a-leader-lock]: crate::guide::first_steps#a-leader-lock",
+    doc = "[first-steps.md#when-the-lock-is-lost]: crate::guide::first_steps#when-the-lock-is-lost",
     cfg_attr(
         docsrs,
         doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
@@ -512,14 +518,14 @@ pub mod clients {}
     doc = "[mainstay::coordination::LeaderLayer#a-route-for-the-leader]: crate::coordination::LeaderLayer#a-route-for-the-leader",
     cfg_attr(
         not(feature = "coordination"),
-        doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::guide::features"
+        doc = "[mainstay::coordination::LocalNode]: crate::guide::features"
     ),
-    doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::coordination::QuorumLease#a-test-that-takes-the-majority-down",
+    doc = "[mainstay::coordination::LocalNode]: crate::coordination::LocalNode",
     cfg_attr(
         not(feature = "coordination"),
-        doc = "[mainstay::coordination::QuorumLease#several-nodes-in-one-process]: crate::guide::features"
+        doc = "[mainstay::coordination::LocalNode::quorum]: crate::guide::features"
     ),
-    doc = "[mainstay::coordination::QuorumLease#several-nodes-in-one-process]: crate::coordination::QuorumLease#several-nodes-in-one-process",
+    doc = "[mainstay::coordination::LocalNode::quorum]: crate::coordination::LocalNode::quorum",
     cfg_attr(
         not(feature = "shutdown"),
         doc = "[mainstay::shutdown::Shutdown::leader]: crate::guide::features"
@@ -644,14 +650,16 @@ pub mod features {}
     doc = "",
     doc = "[README.md]: crate",
     doc = "[README.md#a-reqwest-client]: crate#a-reqwest-client",
-    doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
+    doc = "[any-service.md#a-message-consumer]: crate::guide::any_service#a-message-consumer",
     doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
-    doc = "[clients.md#functions]: crate::guide::clients#functions",
+    doc = "[batch-mode.md#settings]: crate::guide::batch_mode#settings",
     doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
+    doc = "[coordination.md#defaults]: crate::guide::coordination#defaults",
     doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
     doc = "[docs/README.md#companion-crates]: crate::guide#companion-crates",
+    doc = "[errors.md#why-did-it-fail]: crate::guide::errors#why-did-it-fail",
     doc = "[examples/quorum.rs]: crate::guide::elsewhere#examples-quorum-rs",
     doc = "[examples/six_layers.rs]: crate::guide::elsewhere#examples-six_layers-rs",
     doc = "[grpc.md]: crate::guide::grpc",
@@ -659,13 +667,21 @@ pub mod features {}
     doc = "[grpc.md#users-roles-and-idempotency-keys]: crate::guide::grpc#users-roles-and-idempotency-keys",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#defaults]: crate::guide::idempotency#defaults",
+    doc = "[idempotency.md#how-it-works]: crate::guide::idempotency#how-it-works",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
     doc = "[limits.md]: crate::guide::limits",
     doc = "[limits.md#a-quota]: crate::guide::limits#a-quota",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination::LocalNode::quorum]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination::LocalNode::quorum]: crate::coordination::LocalNode::quorum",
     doc = "[operations.md#warnings-about-the-set-up]: crate::guide::operations#warnings-about-the-set-up",
     doc = "[recipes.md#a-timeout-for-one-route]: crate::guide::recipes#a-timeout-for-one-route",
     doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
+    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
+    doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
     doc = "[servers.md]: crate::guide::servers",
     doc = "[servers.md#idempotency-keys]: crate::guide::servers#idempotency-keys",
     doc = "[servers.md#limits-of-idempotency-keys]: crate::guide::servers#limits-of-idempotency-keys",
@@ -677,6 +693,7 @@ pub mod features {}
     doc = "[status.md#your-own-shutdown]: crate::guide::status#your-own-shutdown",
     doc = "[tracing.md]: crate::guide::tracing",
     doc = "[tracing.md#messages-without-http]: crate::guide::tracing#messages-without-http",
+    doc = "[tracing.md#with-tonic]: crate::guide::tracing#with-tonic",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/first-steps.md"))]
@@ -748,8 +765,8 @@ pub mod grpc {}
     doc = "[any-service.md#duplicates]: crate::guide::any_service#duplicates",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[errors.md#was-the-service-down]: crate::guide::errors#was-the-service-down",
-    doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
     doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
+    doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[grpc.md]: crate::guide::grpc",
     cfg_attr(
         not(feature = "http"),
@@ -944,8 +961,8 @@ pub mod migrating {}
     ),
     doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
     doc = "[features.md#if-a-feature-is-missing]: crate::guide::features#if-a-feature-is-missing",
-    doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
     doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
+    doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[first-steps.md#when-the-service-grows]: crate::guide::first_steps#when-the-service-grows",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
     doc = "[mainstay::error::Kind]: crate::error::Kind",
@@ -1021,9 +1038,9 @@ pub mod releasing {}
     doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
-    doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
     doc = "[errors.md#why-did-it-fail]: crate::guide::errors#why-did-it-fail",
+    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[idempotency.md]: crate::guide::idempotency",
     cfg_attr(
@@ -1114,7 +1131,7 @@ pub mod scheduled_jobs {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[clients.md]: crate::guide::clients",
-    doc = "[clients.md#functions]: crate::guide::clients#functions",
+    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
     doc = ""
 )]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/sdks.md"))]
@@ -1140,8 +1157,9 @@ pub mod security {}
     doc = "",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
-    doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
+    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
+    doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#what-not-to-do]: crate::guide::idempotency#what-not-to-do",
@@ -1196,6 +1214,7 @@ pub mod status {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[first-steps.md#when-the-lock-is-lost]: crate::guide::first_steps#when-the-lock-is-lost",
     doc = "[grpc.md#a-test]: crate::guide::grpc#a-test",
     cfg_attr(
         not(feature = "breaker"),
@@ -1207,6 +1226,11 @@ pub mod status {}
         doc = "[mainstay::chaos]: crate::guide::features"
     ),
     doc = "[mainstay::chaos]: crate::chaos",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination::LocalNode]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination::LocalNode]: crate::coordination::LocalNode",
     cfg_attr(
         not(feature = "coordination"),
         doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::guide::features"
@@ -1246,6 +1270,7 @@ pub mod timeout {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[first-steps.md#trace-context]: crate::guide::first_steps#trace-context",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[mainstay::context::Carrier]: crate::context::Carrier",
     cfg_attr(
@@ -1268,10 +1293,10 @@ pub mod tracing {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
-    doc = "[clients.md#functions]: crate::guide::clients#functions",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
     doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
-    doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
+    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
+    doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[frameworks.md]: crate::guide::frameworks",
     doc = "[frameworks.md#poem]: crate::guide::frameworks#poem",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
@@ -1315,9 +1340,10 @@ pub mod troubleshooting {}
         doc = "[etcd/README.md#keep-alive]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html#keep-alive"
     ),
     doc = "[etcd/README.md#keep-alive]: crate::guide::elsewhere#stores-etcd-readme-md",
+    doc = "[examples/leader_folder.rs]: crate::guide::elsewhere#examples-leader_folder-rs",
     doc = "[features.md#one-copy-of-metrics]: crate::guide::features#one-copy-of-metrics",
-    doc = "[first-steps.md#idempotency-keys]: crate::guide::first_steps#idempotency-keys",
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
+    doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
     doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
     doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
@@ -1360,6 +1386,12 @@ pub mod troubleshooting {}
     ),
     doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
+    cfg_attr(
+        docsrs,
+        doc = "[saga/README.md]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html"
+    ),
+    doc = "[saga/README.md]: crate::guide::elsewhere#crates-saga-readme-md",
+    doc = "[scheduled-jobs.md#in-a-process-that-exits]: crate::guide::scheduled_jobs#in-a-process-that-exits",
     doc = "[scheduled-jobs.md#in-a-service-that-keeps-running]: crate::guide::scheduled_jobs#in-a-service-that-keeps-running",
     doc = "[servers.md#limits-of-idempotency-keys]: crate::guide::servers#limits-of-idempotency-keys",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",

@@ -12,7 +12,7 @@ const PAGES: [(&str, &str); 3] = [
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 7] = [
+const PAGES_BY_SECTION: [(&str, &str); 8] = [
     ("", "../../docs/recipes.md"),
     ("clients-", "../../docs/clients.md"),
     ("first-steps-", "../../docs/first-steps.md"),
@@ -20,6 +20,19 @@ const PAGES_BY_SECTION: [(&str, &str); 7] = [
     ("migrating-", "../../docs/migrating.md"),
     ("servers-", "../../docs/servers.md"),
     ("status-", "../../docs/status.md"),
+    ("tracing-", "../../docs/tracing.md"),
+];
+
+const SAGA_PAGE: &str = "../../crates/saga/README.md";
+
+/// Gives the first saga program a step that can fail, a signal, and the test's paused clock.
+const SAGA_CHANGES: [(&str, &str); 3] = [
+    (
+        "// After any error from `?`, the step is retried.",
+        "tests::call_bank(&context).await?;",
+    ),
+    ("Shutdown::new(", "Shutdown::on(tests::signal(), "),
+    ("#[tokio::main]", ""),
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -38,7 +51,21 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     }
+    println!("cargo::rerun-if-changed={SAGA_PAGE}");
+    fs::write(folder.join("saga.rs"), first_saga_program()?)?;
     Ok(())
+}
+
+fn first_saga_program() -> Result<String, Box<dyn Error>> {
+    let page = fs::read_to_string(SAGA_PAGE)?;
+    let mut program = code(page.split("\n## ").next().unwrap_or_default());
+    for (old, new) in SAGA_CHANGES {
+        if !program.contains(old) {
+            return Err(format!("{SAGA_PAGE} no longer contains {old}").into());
+        }
+        program = program.replace(old, new);
+    }
+    Ok(program)
 }
 
 /// Replaces all other lines with empty ones, so that the compiler reports the page's line numbers.

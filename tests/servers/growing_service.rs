@@ -1,18 +1,16 @@
 //! The table "When the service grows" of `docs/first-steps.md`, with one test for each row.
 
 use std::future::{pending, ready};
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use axum::Router;
-use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
 use futures::future::join_all;
 use http::{Request, StatusCode};
-use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
-use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
-use mainstay::coordination::LeaderElection;
+use mainstay::breaker::{self, BreakerConfig, BreakerLayer};
+use mainstay::bulkhead::{self, BulkheadLayer};
+use mainstay::coordination::{LeaderElection, Leadership, LocalNode, NodeId};
 use mainstay::http::{RecordResponse, RequestContext, route};
 use mainstay::idempotency::{
     By, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig, SingleTenant,
@@ -20,26 +18,25 @@ use mainstay::idempotency::{
 use mainstay::rate::{Rate, RateLayer};
 use mainstay::retry::{Nested, RetryConfig, RetryLayer};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
-use mainstay::stack::{CallError, FunctionStack, Stack};
+use mainstay::stack::{self, ClientStack, FunctionStack, SendWith as _, Stack};
 use mainstay::timeout::TimeoutLayer;
-use mainstay::trace::TraceContext;
-use mainstay::{Error, Kind, Rejection, Rng, StackError as _};
+use mainstay::{Kind, Rejection};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 use tower::{Layer as _, ServiceBuilder, ServiceExt as _};
 
-use crate::support::{MS, SECOND};
+use crate::support::{MS, SECOND, refusing_address, stop_listening};
 use crate::{request, status};
 
 #[derive(Clone, Default)]
-struct Runs(Arc<AtomicU32>);
+pub(crate) struct Runs(Arc<AtomicU32>);
 
 impl Runs {
-    fn add(&self) {
+    pub(crate) fn add(&self) {
         self.0.fetch_add(1, Relaxed);
     }
 
-    fn take(&self) -> u32 {
+    pub(crate) fn take(&self) -> u32 {
         self.0.swap(0, Relaxed)
     }
 
@@ -79,6 +76,10 @@ fn keys() -> Keys {
 
 fn shutdown_in_a_minute() -> Shutdown {
     Shutdown::on(sleep(60 * SECOND), ShutdownConfig::default()).unwrap()
+}
+
+fn rejection_of<T, E>(result: Result<T, stack::CallError<E>>) -> Option<Kind> {
+    result.err()?.rejection().map(Rejection::kind)
 }
 
 /// Returns how many of these concurrent requests succeed.
@@ -134,21 +135,6 @@ async fn two_jobs_run_if_joined_or_on_separate_elections() {
         .leader(&election("reports"), job());
     shutdown.run().await.unwrap();
     assert_eq!(runs.take(), 2);
-}
-
-// Row: try the lock, release it, or ask whether this node leads
-#[tokio::test(start_paused = true)]
-async fn lock_is_held_from_try_campaign_until_resign() {
-    let election = LeaderElection::in_process("lock").unwrap();
-    assert!(!election.is_leader());
-    let guard = election.try_campaign().await.unwrap().unwrap();
-    assert!(election.is_leader());
-    assert!(election.clone().try_campaign().await.unwrap().is_none());
-
-    let grace = SECOND;
-    let _ = guard.resign(grace).await;
-    assert!(!election.is_leader());
-    assert!(election.try_campaign().await.unwrap().is_some());
 }
 
 // Row: a server beside the leader
@@ -223,15 +209,79 @@ async fn post_without_a_required_key_does_not_run() {
     assert_eq!(runs.take(), 0);
 }
 
+// Row: ask who leads
+#[tokio::test(start_paused = true)]
+async fn follower_knows_the_leader_of_its_last_campaign() {
+    let [first, second, third] = LocalNode::quorum("report").unwrap();
+    let election = third.election();
+    let leader = || -> Option<NodeId> {
+        match election.leadership() {
+            Leadership::Follower { leader } => leader,
+            other => panic!("{other:?}"),
+        }
+    };
+    let guard = first.election().campaign().await.unwrap();
+    assert_eq!(leader(), None);
+    assert!(election.try_campaign().await.unwrap().is_none());
+    assert_eq!(leader(), Some(first.id()));
+    assert!(first.election().is_leader() && !election.is_leader());
+
+    guard.resign(SECOND).await;
+    let _guard = second.election().campaign().await.unwrap();
+    assert_eq!(leader(), Some(first.id()), "it is out of date");
+}
+
+// Row: open the circuit if half of the last ten attempts fail
+#[tokio::test(start_paused = true)]
+async fn window_of_ten_opens_at_a_failure_with_half_failed() -> Result<(), mainstay::ConfigError> {
+    let duration = 30 * SECOND;
+    let config = BreakerConfig::textbook(duration)
+        .window(breaker::Window::Count { calls: 10 })
+        .min_calls(10)
+        .failure_ratio(mainstay::Ratio::percent(50)?);
+    let without_window = BreakerConfig::textbook(duration)
+        .min_calls(10)
+        .failure_ratio(mainstay::Ratio::percent(50)?);
+    // `x` is a failure.
+    for (config, attempts, pause, is_open) in [
+        (&config, ".x.x.x.x.x", 60, true),
+        (&config, "...x.x.x.x", 60, false),
+        (&config, "xxxxxxxxx", 60, false),
+        (&config, "x.x.x.x.x.", 60, false),
+        (&without_window, ".x.x.x.x.x", 0, true),
+        (&without_window, ".x.x.x.x.x", 2, false),
+    ] {
+        let stack = Stack::plain_client("db").breaker(config.clone());
+        let stack: FunctionStack = stack.without_retry().build()?.into();
+        for attempt in attempts.chars() {
+            sleep(pause * SECOND).await;
+            let result = (attempt == '.').then_some(()).ok_or("down");
+            assert_eq!(stack.run(|| ready(result)).await.is_ok(), result.is_ok());
+        }
+        let state = stack.handle().breaker().unwrap().state();
+        assert_eq!(
+            state == breaker::State::Open,
+            is_open,
+            "{attempts}, every {pause} s"
+        );
+    }
+    Ok(())
+}
+
 // Row: read the state of a layer
 #[tokio::test(start_paused = true)]
 async fn handles_show_the_circuit_and_the_calls_in_flight() {
     let layer = BreakerLayer::http("stock", BreakerConfig::default()).unwrap();
     let breaker = layer.handle();
-    assert_eq!(breaker.state(), State::Closed);
+    assert_eq!(breaker.state(), breaker::State::Closed);
     let mut watch = breaker.watch();
     breaker.force_open();
-    assert_eq!(watch.changed().await, Some(State::ForcedOpen));
+    assert_eq!(watch.changed().await, Some(breaker::State::ForcedOpen));
+
+    let stack = Stack::client("stock").build().unwrap();
+    let handle: Option<_> = stack.handle().breaker();
+    handle.as_ref().unwrap().open_for(SECOND);
+    assert!(matches!(handle.unwrap().state(), breaker::State::Open));
 
     let layer = BulkheadLayer::http("stock", 8).unwrap();
     let bulkhead = layer.handle();
@@ -239,21 +289,6 @@ async fn handles_show_the_circuit_and_the_calls_in_flight() {
     tokio::spawn(app.oneshot(get_request("/")));
     sleep(SECOND).await;
     assert_eq!(bulkhead.in_flight(), 1);
-}
-
-// Row: keep the trace in a spawned task
-#[tokio::test(start_paused = true)]
-async fn spawned_task_has_the_trace_only_in_its_scope() {
-    let trace_id = async || TraceContext::current().map(|it| it.trace_id());
-    let handler = async {
-        assert_eq!(tokio::spawn(trace_id()).await.unwrap(), None);
-        let context = TraceContext::current().unwrap();
-        let task = trace_id();
-        tokio::spawn(context.in_scope(task)).await.unwrap()
-    };
-    let root = TraceContext::root(&Rng::thread());
-    let expected = root.trace_id();
-    assert_eq!(root.in_scope(handler).await, Some(expected));
 }
 
 // Row: two stacks with the same settings
@@ -273,70 +308,27 @@ async fn builders_from_a_closure_do_not_share_their_layers() {
 
 // Row: a circuit for each host
 #[tokio::test(start_paused = true)]
-async fn open_circuit_of_one_host_does_not_affect_another() {
-    let layer =
-        mainstay::stack::PerKeyLayer::per_host("partners", |host| Stack::client(host).build());
-    let client = layer.unwrap().layer(Runs::default().failing_server());
-    let call = |url| client.clone().oneshot(get_request(url));
+async fn open_circuit_of_one_host_does_not_affect_another() -> Result<(), mainstay::ConfigError> {
+    let partners: ClientStack =
+        stack::PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?.into();
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let call = |address| {
+        let request = client.get(format!("http://{address}/"));
+        request.send_with(&partners)
+    };
+    let first = refusing_address();
+    let second = stop_listening(std::net::TcpListener::bind("127.0.0.1:0").unwrap());
 
     let mut rejection = None;
     for _ in 0..100 {
-        if let Err(error) = call("http://a.test/").await {
-            rejection = error.rejection().map(Rejection::kind);
+        rejection = rejection_of(call(first).await);
+        if rejection == Some(Kind::CircuitOpen) {
             break;
         }
     }
     assert_eq!(rejection, Some(Kind::CircuitOpen));
-    assert!(call("http://b.test/").await.is_ok());
-}
-
-// Row: retry an async function
-#[tokio::test(start_paused = true)]
-async fn run_if_retries_only_the_chosen_errors() {
-    let runs = Runs::default();
-    let stack: FunctionStack = Stack::plain_client("sdk").build().unwrap().into();
-    let is_busy = |error: &io::Error| error.to_string() == "busy";
-    let fetch = |key: &str| {
-        runs.add();
-        ready(Err::<(), _>(io::Error::other(key)))
-    };
-    for (key, attempts) in [("busy", 3), ("missing", 1)] {
-        stack.run_if(is_busy, || fetch(key)).await.unwrap_err();
-        assert_eq!(runs.take(), attempts, "{key}");
-    }
-}
-
-// Row: my own error from `run_if`
-#[tokio::test(start_paused = true)]
-async fn own_error_keeps_its_status_only_if_unwrapped() {
-    #[derive(Debug, PartialEq)]
-    struct NotFound;
-
-    impl std::fmt::Display for NotFound {
-        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("not found")
-        }
-    }
-
-    impl std::error::Error for NotFound {}
-
-    impl IntoResponse for NotFound {
-        fn into_response(self) -> Response {
-            StatusCode::NOT_FOUND.into_response()
-        }
-    }
-
-    let stack: FunctionStack = Stack::plain_client("db").build().unwrap().into();
-    let call = || stack.run_if(|_| false, || ready(Err::<(), _>(NotFound)));
-    let error: CallError<NotFound> = call().await.unwrap_err();
-    assert_eq!(error.inner(), Some(&NotFound));
-    assert_eq!(error.into_response().status(), 500);
-
-    let response = match call().await.unwrap_err().into_error() {
-        Error::Inner(own) => own.into_response(),
-        other => other.into_response(),
-    };
-    assert_eq!(response.status(), 404);
+    assert_ne!(rejection_of(call(second).await), Some(Kind::CircuitOpen));
+    Ok(())
 }
 
 // Row: wait for a database at start-up
@@ -357,7 +349,7 @@ async fn start_up_wait_needs_more_than_many_attempts() {
     assert!(!connects(attempts_only.build().unwrap().into()).await);
 }
 
-// Row: a client stack inside a retry layer
+// Row: a client stack inside a retry layer or another client stack
 #[tokio::test(start_paused = true)]
 async fn inner_stack_retries_only_with_nested_retry() {
     let runs = Runs::default();
@@ -370,17 +362,38 @@ async fn inner_stack_retries_only_with_nested_retry() {
         client.oneshot(get_request("/")).await.unwrap();
         assert_eq!(runs.take(), attempts);
     }
+
+    // The outer stack does not retry this call.
+    let nested = Stack::client("prices").retry(RetryConfig::default().nested(Nested::Retry));
+    for (builder, attempts) in [(Stack::client("prices"), 1), (nested, 3)] {
+        let inner = builder.build().unwrap().layer(runs.failing_server());
+        let outer: FunctionStack = Stack::plain_client("job").build().unwrap().into();
+        let call = || inner.clone().oneshot(get_request("/"));
+        outer.run(call).await.unwrap();
+        assert_eq!(runs.take(), attempts);
+    }
 }
 
 // Row: let calls wait for the bulkhead
 #[tokio::test(start_paused = true)]
 async fn queued_calls_wait_for_a_permit() {
     let time = 10 * SECOND;
-    let config = BulkheadConfig::from(64).queue(100).max_wait(time);
+    let config = bulkhead::BulkheadConfig::from(64).queue(100).max_wait(time);
     let app = Router::new()
         .route("/", get(|| sleep(2 * SECOND)))
         .layer(Stack::server("api").bulkhead(config).build().unwrap());
     assert_eq!(successes(&app, 200).await, 164);
+
+    let stack = Stack::plain_client("db").bulkhead(bulkhead::BulkheadConfig::from(1).queue(1));
+    let stack: FunctionStack = stack.without_retry().build().unwrap().into();
+    let call = || stack.run(pending::<Result<(), &str>>);
+    let start = Instant::now();
+    tokio::select! {
+        biased;
+        _ = call() => panic!("the first call has ended"),
+        waited = call() => assert_eq!(rejection_of(waited), Some(Kind::QueueTimeout)),
+    }
+    assert_eq!(start.elapsed(), SECOND);
 }
 
 // Row: a rate limit

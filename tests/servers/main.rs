@@ -2,6 +2,7 @@
 
 mod bodies;
 mod compile_error_fixes;
+mod first_week;
 mod growing_service;
 mod handlers;
 mod keyed_handlers;

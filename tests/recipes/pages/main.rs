@@ -41,6 +41,17 @@ mod own_shutdown {
     include!(concat!(env!("OUT_DIR"), "/status-your-own-shutdown.rs"));
 }
 
+#[expect(
+    unused_variables,
+    clippy::unused_async,
+    reason = "the page's steps are stand-ins"
+)]
+mod saga {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/saga.rs"));
+}
+
 mod scatter {
     mod tests;
 

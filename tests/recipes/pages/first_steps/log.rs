@@ -15,11 +15,19 @@ impl Log {
         let writer = log.clone();
         let subscriber = tracing_subscriber::fmt()
             .with_env_filter(filter)
+            .with_ansi(false)
             .with_writer(move || writer.clone());
         // With a single subscriber, tracing disables an event for the whole process if a thread
         // without a subscriber reaches it first.
         std::mem::forget(tracing::Dispatch::new(tracing_subscriber::registry()));
         (log, tracing::subscriber::set_default(subscriber.finish()))
+    }
+
+    /// Returns the lines that contain `text`.
+    pub(super) fn lines_with(&self, text: &str) -> Vec<String> {
+        let log = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
+        let lines = log.lines().filter(|line| line.contains(text));
+        lines.map(str::to_owned).collect()
     }
 
     pub(super) fn count(&self, text: &str) -> usize {

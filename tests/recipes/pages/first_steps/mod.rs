@@ -1,6 +1,30 @@
 //! The programs of `docs/first-steps.md`. The step `pages` also runs the server and its client as
 //! processes.
 
+/// Records the lines that a program prints on its main thread.
+macro_rules! println {
+    ($($line:tt)*) => {{
+        let line = format!($($line)*);
+        crate::first_steps::PRINTED.with_borrow_mut(|lines| lines.push(line));
+    }};
+}
+
+macro_rules! eprintln {
+    ($($line:tt)*) => {
+        println!($($line)*)
+    };
+}
+
+#[expect(clippy::unused_async, reason = "the page's work is a stand-in")]
+mod function {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/first-steps-an-async-function.rs"
+    ));
+}
+
 mod existing_app {
     mod tests;
 
@@ -8,6 +32,18 @@ mod existing_app {
         env!("OUT_DIR"),
         "/first-steps-in-an-existing-app.rs"
     ));
+}
+
+mod trace {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/first-steps-trace-context.rs"));
+
+    mod with_tonic {
+        mod tests;
+
+        include!(concat!(env!("OUT_DIR"), "/tracing-with-tonic.rs"));
+    }
 }
 
 mod server {
@@ -23,16 +59,39 @@ mod server {
     include!(concat!(env!("OUT_DIR"), "/first-steps-the-server.rs"));
 }
 
+#[expect(clippy::unused_async, reason = "the page's work is a stand-in")]
+mod messages {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/first-steps-with-messages.rs"));
+}
+
+mod lost_lock {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/first-steps-when-the-lock-is-lost.rs"
+    ));
+}
+
 mod six_layers {
     mod tests;
 
     include!(concat!(env!("OUT_DIR"), "/first-steps-all-six-layers.rs"));
 }
 
+mod key_modes;
 mod log;
+
+use std::cell::RefCell;
 
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::Registry;
+
+thread_local! {
+    static PRINTED: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+}
 
 async fn shut_down(registry: &Registry) {
     let shutdown = Shutdown::on(async {}, ShutdownConfig::default()).unwrap();

@@ -1,0 +1,118 @@
+use std::future::{pending, ready};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use mainstay::coordination::{LeaderElection, LocalNode, Term};
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
+use tokio::time::{sleep, timeout};
+
+use crate::first_steps::PRINTED;
+use crate::ms;
+
+#[test]
+fn program_reports_the_interrupted_job() {
+    super::main().unwrap();
+    let lines = PRINTED.take();
+    assert!(
+        lines
+            .last()
+            .unwrap()
+            .starts_with("the report was interrupted")
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn clones_are_one_node_and_a_second_call_is_another_lock() {
+    let election = LeaderElection::in_process("report").unwrap();
+    let clone = election.clone();
+    let _guard = election.campaign().await.unwrap();
+    assert!(clone.is_leader());
+    assert!(clone.try_campaign().await.unwrap().is_none());
+
+    let other = LeaderElection::in_process("report").unwrap();
+    assert!(other.try_campaign().await.unwrap().is_some());
+}
+
+/// Counts its starts. Each run takes 10 s, and then fails.
+#[derive(Clone, Default)]
+struct Job(Arc<AtomicU32>);
+
+impl Job {
+    async fn run(self, _: Term) -> io::Result<()> {
+        self.0.fetch_add(1, Relaxed);
+        sleep(ms(10_000)).await;
+        Err(io::Error::other("the mail server is down"))
+    }
+}
+
+/// Takes the lock from the node in the middle of its job.
+async fn interrupt(node: &LocalNode) {
+    sleep(ms(1000)).await;
+    node.disconnect();
+    sleep(ms(5000)).await;
+    node.reconnect();
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_starts_its_job_again_and_shuts_down_at_an_error() {
+    let [node, ..] = LocalNode::quorum::<3>("report").unwrap();
+    let job = Job::default();
+    let starts = Arc::clone(&job.0);
+    let shutdown = Shutdown::on(pending::<()>(), ShutdownConfig::default()).unwrap();
+    let shutdown = shutdown.leader(node.election(), move |term| job.clone().run(term));
+    let (result, ()) = tokio::join!(shutdown.run(), interrupt(&node));
+    result.unwrap_err();
+    assert_eq!(starts.load(Relaxed), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lead_starts_its_job_again_and_returns_its_error() {
+    let [node, ..] = LocalNode::quorum::<3>("report").unwrap();
+    let job = Job::default();
+    let lead = node.election().lead(|term| job.clone().run(term));
+    let (result, ()) = tokio::join!(lead, interrupt(&node));
+    assert!(matches!(result, Ok(Err(_))));
+    assert_eq!(job.0.load(Relaxed), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn guard_stops_only_the_work_inside_run() {
+    let [node, ..] = LocalNode::quorum::<3>("report").unwrap();
+    let guard = node.election().try_campaign().await.unwrap().unwrap();
+    assert_eq!(
+        guard.run(ready(Err::<(), _>("down"))).await,
+        Ok(Err("down"))
+    );
+
+    node.disconnect();
+    let inside = timeout(ms(2000), guard.run(pending::<()>()));
+    let outside = async {
+        sleep(ms(10_000)).await;
+        node.election().is_leader()
+    };
+    let (inside, outside_had_the_lock) = tokio::join!(inside, outside);
+    assert!(matches!(inside, Ok(Err(_))));
+    assert!(!outside_had_the_lock);
+}
+
+#[tokio::test(start_paused = true)]
+async fn try_waits_without_a_majority() {
+    let [node, ..] = LocalNode::quorum::<3>("report").unwrap();
+    node.disconnect();
+    let campaign = node.election().try_campaign();
+    timeout(ms(600_000), campaign).await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_node_can_get_none_after_the_lock_was_lost() {
+    let nodes = LocalNode::quorum::<3>("report").unwrap();
+    let guard = nodes[0].election().campaign().await.unwrap();
+    nodes[0].disconnect();
+    guard.run(pending::<()>()).await.unwrap_err();
+    drop(guard);
+    for node in &nodes {
+        assert!(node.election().try_campaign().await.unwrap().is_none());
+        assert!(!node.election().is_leader());
+    }
+}

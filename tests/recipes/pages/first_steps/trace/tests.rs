@@ -1,0 +1,100 @@
+use axum::{Router, extract::Request, routing::get};
+use http::HeaderMap;
+use mainstay::trace::TraceContext;
+use tower_http::trace::TraceLayer;
+use tracing::Instrument as _;
+
+use super::traced;
+use crate::first_steps::log::Log;
+use crate::handlers::{request, routes, send};
+
+pub(super) const ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+
+pub(super) fn traceparent() -> String {
+    format!("00-{ID}-00f067aa0ba902b7-01")
+}
+
+async fn send_traced(app: &Router, path: &str) -> u16 {
+    let mut request = request(path);
+    let headers = request.headers_mut();
+    headers.insert("traceparent", traceparent().parse().unwrap());
+    send(app, request).await.status().as_u16()
+}
+
+/// Returns whether the only line with `text` has the caller's trace id.
+fn has_id(log: &Log, text: &str) -> bool {
+    let lines = log.lines_with(text);
+    assert_eq!(lines.len(), 1, "{text}: {lines:?}");
+    lines[0].contains(ID)
+}
+
+fn current_id() -> Option<String> {
+    TraceContext::current().map(|context| context.trace_id().to_string())
+}
+
+#[tokio::test(start_paused = true)]
+async fn warning_has_the_id_only_with_the_middleware() {
+    let routes = || Router::new().route("/", get(async || tracing::warn!("sold out")));
+    let stack = mainstay::stack::Stack::server("shop").build().unwrap();
+    for (app, expected) in [
+        (traced(routes()).unwrap(), true),
+        (routes().layer(stack), false),
+    ] {
+        let (log, _default) = Log::capture("warn");
+        send_traced(&app, "/").await;
+        assert_eq!(has_id(&log, "sold out"), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn outer_layer_logs_the_id_only_with_an_empty_field() {
+    let plain = |_: &Request| tracing::error_span!("http");
+    let with_field = |_: &Request| tracing::error_span!("http", trace_id = tracing::field::Empty);
+    for (span, expected) in [(plain as fn(&Request) -> _, false), (with_field, true)] {
+        let (log, _default) = Log::capture("warn");
+        let outer = TraceLayer::new_for_http().make_span_with(span);
+        let app = traced(routes()).unwrap().layer(outer);
+        assert_eq!(send_traced(&app, "/hang").await, 504);
+        assert_eq!(has_id(&log, "Status code: 504"), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn spawned_task_needs_the_context_and_the_span() {
+    async fn task(name: &str) -> Option<String> {
+        tracing::warn!("in the {name} task");
+        tokio::task::yield_now().await;
+        current_id()
+    }
+    let handler = async || {
+        assert_eq!(tokio::spawn(task("plain")).await.unwrap(), None);
+        let context = TraceContext::current().unwrap();
+        let scoped = tokio::spawn(context.in_scope(task("scoped")).in_current_span());
+        assert_eq!(scoped.await.unwrap().as_deref(), Some(ID));
+    };
+    let (log, _default) = Log::capture("warn");
+    send_traced(
+        &traced(Router::new().route("/", get(handler))).unwrap(),
+        "/",
+    )
+    .await;
+    assert!(!has_id(&log, "plain task"));
+    assert!(has_id(&log, "scoped task"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_carries_the_trace_of_a_background_job() {
+    let job = async {
+        let context = TraceContext::current().unwrap();
+        let (mut map, mut list) = (HeaderMap::new(), Vec::<(String, String)>::new());
+        assert!(TraceContext::extract(&list).is_none());
+        context.inject(&mut map);
+        context.inject(&mut list);
+        (current_id(), map, list)
+    };
+    let root = TraceContext::root(&mainstay::Rng::thread());
+    let (id, map, list) = root.in_scope(job).await;
+    for context in [TraceContext::extract(&map), TraceContext::extract(&list)] {
+        assert_eq!(context.unwrap().in_scope(async { current_id() }).await, id);
+    }
+}

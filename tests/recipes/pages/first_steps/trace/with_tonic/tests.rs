@@ -1,0 +1,25 @@
+use tonic::Request;
+use tonic::transport::{Endpoint, server::TcpIncoming};
+use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
+
+use crate::first_steps::log::Log;
+use crate::first_steps::trace::tests::{ID, traceparent};
+
+#[tokio::test]
+async fn lines_inside_the_stack_have_the_callers_id() {
+    // The generated service logs nothing, so the test reads the lines of `TraceLayer`.
+    let (log, _default) = Log::capture("warn,tower_http=debug");
+    let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let url = format!("http://{}", incoming.local_addr().unwrap());
+    tokio::spawn(super::server().unwrap().serve_with_incoming(incoming));
+
+    let mut client = HealthClient::new(Endpoint::from_shared(url).unwrap().connect_lazy());
+    let mut request = Request::new(HealthCheckRequest::default());
+    let metadata = request.metadata_mut();
+    metadata.insert("traceparent", traceparent().parse().unwrap());
+    client.check(request).await.unwrap();
+
+    let lines = log.lines_with("processing request");
+    assert_eq!(lines.len(), 2, "{lines:?}");
+    assert!(lines.iter().all(|line| line.contains(ID)), "{lines:?}");
+}
