@@ -41,11 +41,7 @@ mod own_shutdown {
     include!(concat!(env!("OUT_DIR"), "/status-your-own-shutdown.rs"));
 }
 
-#[expect(
-    unused_variables,
-    clippy::unused_async,
-    reason = "the page's steps are stand-ins"
-)]
+#[expect(unused_variables, reason = "the page's steps are stand-ins")]
 mod saga {
     mod tests;
 

@@ -29,7 +29,9 @@ pub async fn order(Extension(session): Extension<Session>, item: String) -> Stat
         session.insert("items", [item]).await.unwrap();
         session.save().await.unwrap();
     } else {
-        remember(&session, item).await.unwrap();
+        let is_saved = remember(&session, item.clone()).await.unwrap();
+        let items: Option<Vec<String>> = session.get("items").await.unwrap();
+        assert_eq!(is_saved, items.is_some_and(|items| items.contains(&item)));
     }
     StatusCode::CREATED
 }
