@@ -653,7 +653,7 @@ pub mod features {}
     doc = "[any-service.md#a-message-consumer]: crate::guide::any_service#a-message-consumer",
     doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
-    doc = "[batch-mode.md#settings]: crate::guide::batch_mode#settings",
+    doc = "[batch-mode.md#the-settings]: crate::guide::batch_mode#the-settings",
     doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
     doc = "[coordination.md#defaults]: crate::guide::coordination#defaults",
     doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
