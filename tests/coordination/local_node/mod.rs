@@ -2,7 +2,6 @@
 
 mod histories;
 
-use std::future::pending;
 use std::time::Duration;
 
 use mainstay::ConfigError;
@@ -75,8 +74,7 @@ async fn disconnected_leader_stops_before_the_next_one_leads() {
     let guard = first.election().campaign().await.unwrap();
     let start = Instant::now();
     first.clone().disconnect();
-    guard.run(pending::<()>()).await.unwrap_err();
-    assert!(start.elapsed() <= TTL);
+    guard.run(sleep(TTL)).await.unwrap_err();
 
     assert!(second.election().try_campaign().await.unwrap().is_none());
     let next = second.election().campaign().await.unwrap();

@@ -109,7 +109,7 @@ async fn every_node_can_get_none_after_the_lock_was_lost() {
     let nodes = LocalNode::quorum::<3>("report").unwrap();
     let guard = nodes[0].election().campaign().await.unwrap();
     nodes[0].disconnect();
-    guard.run(pending::<()>()).await.unwrap_err();
+    guard.run(sleep(ms(60_000))).await.unwrap_err();
     drop(guard);
     for node in &nodes {
         assert!(node.election().try_campaign().await.unwrap().is_none());
