@@ -92,7 +92,8 @@ async fn disconnected_node_neither_votes_nor_gets_votes() {
         campaign.await.unwrap_err();
     }
     first.reconnect();
-    let _guard = first.election().campaign().await.unwrap();
+    let campaign = timeout(10 * TTL, first.election().campaign());
+    let _guard = campaign.await.unwrap().unwrap();
 }
 
 #[tokio::test(start_paused = true)]

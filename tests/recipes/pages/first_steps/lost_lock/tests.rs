@@ -1,7 +1,7 @@
 use std::future::{pending, ready};
-use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, mpsc};
+use std::{io, thread};
 
 use mainstay::coordination::{LeaderElection, LocalNode, Term};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
@@ -12,8 +12,13 @@ use crate::ms;
 
 #[test]
 fn program_reports_the_interrupted_job() {
-    super::main().unwrap();
-    let lines = PRINTED.take();
+    // If the first node kept its lock, the program would wait forever.
+    let (sender, printed) = mpsc::channel();
+    thread::spawn(move || {
+        super::main().unwrap();
+        sender.send(PRINTED.take()).unwrap();
+    });
+    let lines = printed.recv_timeout(ms(120_000)).unwrap();
     assert!(
         lines
             .last()
@@ -61,8 +66,8 @@ async fn leader_starts_its_job_again_and_shuts_down_at_an_error() {
     let starts = Arc::clone(&job.0);
     let shutdown = Shutdown::on(pending::<()>(), ShutdownConfig::default()).unwrap();
     let shutdown = shutdown.leader(node.election(), move |term| job.clone().run(term));
-    let (result, ()) = tokio::join!(shutdown.run(), interrupt(&node));
-    result.unwrap_err();
+    let (result, ()) = tokio::join!(timeout(ms(600_000), shutdown.run()), interrupt(&node));
+    result.unwrap().unwrap_err();
     assert_eq!(starts.load(Relaxed), 2);
 }
 
@@ -71,8 +76,8 @@ async fn lead_starts_its_job_again_and_returns_its_error() {
     let [node, ..] = LocalNode::quorum::<3>("report").unwrap();
     let job = Job::default();
     let lead = node.election().lead(|term| job.clone().run(term));
-    let (result, ()) = tokio::join!(lead, interrupt(&node));
-    assert!(matches!(result, Ok(Err(_))));
+    let (result, ()) = tokio::join!(timeout(ms(600_000), lead), interrupt(&node));
+    assert!(matches!(result.unwrap(), Ok(Err(_))));
     assert_eq!(job.0.load(Relaxed), 2);
 }
 
