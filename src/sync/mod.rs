@@ -16,12 +16,14 @@ mod primitives {
 mod epoch;
 mod keyed;
 mod packed_settings;
+mod period_count;
 mod service;
 mod sharded;
 
 pub(crate) use epoch::Epoch;
 pub(crate) use keyed::{Evictable, Keyed, short_key};
 pub(crate) use packed_settings::PackedSettings;
+pub(crate) use period_count::PeriodCount;
 pub(crate) use primitives::{MutexGuard, atomic};
 pub(crate) use service::{ServiceArc, ServiceRef};
 pub(crate) use sharded::{
