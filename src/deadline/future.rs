@@ -1,8 +1,10 @@
 //! The response future of the server and client layers, and the trait that applies the deadline to
 //! a response body.
 
+use std::num::NonZeroU64;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use pin_project::pin_project;
 
@@ -12,6 +14,7 @@ use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::CallGuard;
 use crate::time::{self, Instant, Timer};
 
+use super::Format;
 use super::message::Counters;
 
 /// The response future of [`DeadlineServer`](super::DeadlineServer) and
@@ -43,6 +46,9 @@ struct Call<F> {
     deadline: CallDeadline,
     /// The priority that a server has read.
     priority: Option<Priority>,
+    /// True if a client has sent its `max` as `grpc-timeout`. tonic's channel enforces that header,
+    /// one margin before this layer's timer.
+    has_grpc_max: bool,
     #[pin]
     timer: Timer,
     guard: CallGuard<Counters>,
@@ -53,11 +59,12 @@ struct Call<F> {
 pub(super) enum CallDeadline {
     /// The call has no deadline. No clock was read.
     Unlimited,
-    /// `kind` is the rejection if the deadline passes.
     Until {
         started: Instant,
         deadline: Deadline,
-        kind: Kind,
+        /// A client's `max`, if the caller would wait longer. The call then ends as a `Timeout`.
+        /// In nanoseconds, to keep the future small.
+        max: Option<NonZeroU64>,
     },
 }
 
@@ -69,19 +76,46 @@ impl CallDeadline {
         }
     }
 
-    /// Returns the rejection of a call that passed its deadline at `now`.
-    fn expire(self, now: Instant, guard: &mut CallGuard<Counters>) -> Rejection {
+    /// Returns true if the call has used the `max` that it sent as `grpc-timeout`.
+    fn has_used_max(self, now: Instant) -> bool {
+        let Self::Until {
+            started,
+            max: Some(max),
+            ..
+        } = self
+        else {
+            return false;
+        };
+        // The header has eight digits, so it can state less than `max`.
+        let header = Format::GRPC_TIMEOUT.encode(Duration::from_nanos(max.get()));
+        let sent = header.and_then(|text| Format::GRPC_TIMEOUT.parse(text.as_bytes()));
+        sent.is_some_and(|sent| now.saturating_duration_since(started) >= sent)
+    }
+
+    /// Returns the rejection of a call whose time is up.
+    #[cold]
+    fn expire(self, has_grpc_max: bool, guard: &mut CallGuard<Counters>) -> Rejection {
         let Self::Until {
             started,
             deadline,
-            kind,
+            max,
         } = self
         else {
             unreachable!("the timer is armed only if there is a deadline")
         };
-        let elapsed = now.saturating_duration_since(started);
-        let rejection = guard.reject(kind, Executed::Unknown);
-        rejection.with_limit(deadline.remaining(started), elapsed)
+        let elapsed = time::now().saturating_duration_since(started);
+        let allowed = deadline.remaining(started);
+        let Some(max) = max.map(|nanos| Duration::from_nanos(nanos.get())) else {
+            let rejection = guard.reject(Kind::DeadlineExceeded, Executed::Unknown);
+            return rejection.with_limit(allowed, elapsed);
+        };
+        let rejection = guard.reject(Kind::Timeout, Executed::Unknown);
+        if has_grpc_max {
+            let message = &"the call took too long for `max`";
+            rejection.message(message).with_limit(max, elapsed)
+        } else {
+            rejection.with_limit(allowed, elapsed)
+        }
     }
 }
 
@@ -90,6 +124,7 @@ impl<F, C> ResponseFuture<F, C> {
         inner: F,
         deadline: CallDeadline,
         priority: Option<Priority>,
+        has_grpc_max: bool,
         guard: CallGuard<Counters>,
         cover: C,
     ) -> Self {
@@ -97,6 +132,7 @@ impl<F, C> ResponseFuture<F, C> {
             inner,
             deadline,
             priority,
+            has_grpc_max,
             timer: Timer::unarmed(),
             guard,
         };
@@ -170,6 +206,11 @@ where
             this.inner.poll(cx)
         };
         if let Poll::Ready(result) = polled {
+            if let Err(error) = &result {
+                if *this.has_grpc_max && is_cut(error) && this.deadline.has_used_max(time::now()) {
+                    return Poll::Ready(Err(this.deadline.expire(true, this.guard)));
+                }
+            }
             this.guard
                 .record_classified(&result, |response| cover.judge(response));
             return Poll::Ready(Ok(result));
@@ -178,8 +219,18 @@ where
             this.timer.as_mut().arm("deadline", deadline.instant());
         }
         ready!(this.timer.poll_fired(cx));
-        Poll::Ready(Err(this.deadline.expire(time::now(), this.guard)))
+        Poll::Ready(Err(this.deadline.expire(*this.has_grpc_max, this.guard)))
     }
+}
+
+/// Returns true if an inner layer or tonic's channel has ended this call at a deadline. A status
+/// from the server is a response, so it never counts.
+fn is_cut(error: &impl StackError) -> bool {
+    error.rejection().is_some_and(|rejection| {
+        rejection.kind() == Kind::DeadlineExceeded
+            && rejection.executed() != Executed::No
+            && !rejection.is_forwarded()
+    })
 }
 
 /// Decides whether the deadline applies to the response body too. It always applies to the response

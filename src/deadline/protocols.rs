@@ -78,9 +78,14 @@ impl DeadlineClientLayer<CoverBody> {
     /// trailers. A stream that exceeds it fails, see [`CoverBody`].
     ///
     /// tonic's channel reads `grpc-timeout` too, and ends a call that has no response headers when
-    /// that time has passed. This is earlier than this layer would end it, by the margin. The error
-    /// is tonic's `TimeoutExpired`, which is not a rejection. The classifier of an outer breaker
-    /// decides how to count it.
+    /// that time has passed. This is earlier than this layer would end it, by the margin.
+    ///
+    /// In a stack or inside `grpc::channel`, that is a `Timeout` if
+    /// [`max`](DeadlineClientConfig::max) was the shortest time, and otherwise `DeadlineExceeded`.
+    /// If a status from the server arrives first, it stays as it is.
+    ///
+    /// Around a bare channel, the error is tonic's `TimeoutExpired`, which is not a rejection. The
+    /// classifier of an outer breaker decides how to count it.
     ///
     /// # Errors
     /// If a setting is out of range.

@@ -1,5 +1,6 @@
 //! The client service.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -10,7 +11,7 @@ use crate::context::{Carrier, Deadline, enter_deadline};
 use crate::deadline::future::CallDeadline;
 use crate::deadline::message::{self, ParsedFields};
 use crate::deadline::{Cover, Format, HeadOnly, ResponseFuture};
-use crate::error::StackError;
+use crate::error::{Kind, StackError};
 use crate::telemetry::CallGuard;
 use crate::time;
 
@@ -64,7 +65,10 @@ impl<S, C> DeadlineClient<S, C> {
         Some(CallDeadline::Until {
             started: now,
             deadline: plan.deadline,
-            kind: plan.kind,
+            max: match plan.kind {
+                Kind::Timeout => NonZeroU64::new(time::nanos(plan.given)),
+                _ => None,
+            },
         })
     }
 
@@ -103,13 +107,17 @@ where
         let cover = self.cover.clone();
         if !self.shared.settings.get().enabled {
             let call = self.inner.call(request);
-            return ResponseFuture::called(call, CallDeadline::Unlimited, None, call_guard, cover);
+            let unlimited = CallDeadline::Unlimited;
+            return ResponseFuture::called(call, unlimited, None, false, call_guard, cover);
         }
         let Some(deadline) = self.plan(&mut request) else {
             return ResponseFuture::rejected(call_guard, cover);
         };
         message::attach_deadline(&mut request, deadline.get());
         let _entered = enter_deadline(deadline.get());
-        ResponseFuture::called(self.inner.call(request), deadline, None, call_guard, cover)
+        let has_max = matches!(deadline, CallDeadline::Until { max: Some(_), .. });
+        let has_grpc_max = has_max && self.formats.contains(&Format::GRPC_TIMEOUT);
+        let call = self.inner.call(request);
+        ResponseFuture::called(call, deadline, None, has_grpc_max, call_guard, cover)
     }
 }
