@@ -46,6 +46,12 @@ impl Wait {
         now.saturating_duration_since(self.started)
     }
 
+    /// Returns the time for which the call may stay in the queue.
+    pub(super) fn allowed(&self) -> Duration {
+        self.queued
+            .map_or(Duration::MAX, |settings| settings.max_wait)
+    }
+
     /// Returns when the wait ends; `None` means never.
     pub(super) fn ends_at(&self) -> Option<Instant> {
         let queue_ends_at = self

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use crate::context::{CallerKey, Deadline, Priority};
-use crate::error::Kind;
+use crate::error::{Kind, Rejection};
 use crate::sync::{Lock, Settings, Toggle};
 use crate::telemetry::{Counter, Labels, warning};
 use crate::time::{self, Instant};
@@ -38,6 +38,12 @@ pub(super) enum ShedReason {
 }
 
 impl ShedReason {
+    /// Returns the reason whose [message](Self::message) the rejection has.
+    pub(super) fn of(rejection: &Rejection) -> Option<Self> {
+        let mut reasons = [Self::Lag, Self::Priority, Self::Key].into_iter();
+        reasons.find(|reason| *reason.message() == rejection.summary())
+    }
+
     pub(super) const fn kind(self) -> Kind {
         match self {
             Self::Lag | Self::Priority => Kind::BulkheadFull,
@@ -217,7 +223,7 @@ pub(super) struct Call<P> {
 }
 
 /// Returns the lag limit, or `None` if the layer does not measure lag.
-fn max_lag(config: &BulkheadConfig, is_server: bool) -> Option<Duration> {
+pub(super) fn max_lag(config: &BulkheadConfig, is_server: bool) -> Option<Duration> {
     let max_lag = config.max_lag.or(is_server.then_some(SERVER_MAX_LAG))?;
     (config.enabled && max_lag != Duration::MAX).then_some(max_lag)
 }

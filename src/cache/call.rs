@@ -11,7 +11,7 @@ use tower::Service;
 use crate::classify::{Classify, Outcome as Class};
 use crate::context::{Deadline, Priority};
 use crate::error::{Executed, Kind, Rejection, StackError};
-use crate::telemetry::{CallGuard, End};
+use crate::telemetry::{CallGuard, End, Metered as _};
 use crate::time::{self, Instant, Timer};
 
 use super::fetch::{Fetch, Outcome, WaiterResult, lost_fetch_error};
@@ -77,9 +77,10 @@ impl<R: Storage, K> Call<R, K> {
                 (Ok(response), status)
             }
             CallResult::Own(result, status) => (result, status),
-            CallResult::Rejected(rejection) => {
+            CallResult::Rejected(mut rejection) => {
                 if rejection.kind() == Kind::SharedCallFailed {
                     self.guard.end(End::Rejected(Kind::SharedCallFailed));
+                    rejection = self.guard.logged(rejection);
                 }
                 (Err(rejection.into()), CacheStatus::Shared)
             }

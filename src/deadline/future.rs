@@ -11,8 +11,8 @@ use pin_project::pin_project;
 use crate::classify::Outcome;
 use crate::context::{Deadline, Entered, Priority, enter_deadline};
 use crate::error::{Executed, Kind, Rejection, StackError};
-use crate::telemetry::CallGuard;
-use crate::time::{self, Instant, Timer};
+use crate::telemetry::{CallGuard, Metered as _};
+use crate::time::{self, Instant, Rounded, Timer};
 
 use super::Format;
 use super::message::Counters;
@@ -92,6 +92,27 @@ impl CallDeadline {
         sent.is_some_and(|sent| now.saturating_duration_since(started) >= sent)
     }
 
+    /// Logs the origin of a deadline that an inner layer has enforced. A server's timeout cannot
+    /// know the origin, and a client's channel has no log.
+    #[cold]
+    fn log_cut(self, layer: &Counters) {
+        let Self::Until {
+            started,
+            deadline,
+            max: None,
+        } = self
+        else {
+            return;
+        };
+        // A channel ends the call one margin before the deadline.
+        if deadline.has_passed(time::now()) || layer.origins.is_client() {
+            let explain = || layer.origins.explain_expiry(started, deadline);
+            layer
+                .calls()
+                .log_rejection(Kind::DeadlineExceeded, &explain);
+        }
+    }
+
     /// Returns the rejection of a call whose time is up.
     #[cold]
     fn expire(self, has_grpc_max: bool, guard: &mut CallGuard<Counters>) -> Rejection {
@@ -106,10 +127,12 @@ impl CallDeadline {
         let elapsed = time::now().saturating_duration_since(started);
         let allowed = deadline.remaining(started);
         let Some(max) = max.map(|nanos| Duration::from_nanos(nanos.get())) else {
-            let rejection = guard.reject(Kind::DeadlineExceeded, Executed::Unknown);
+            let explain = |layer: &Counters| layer.origins.explain_expiry(started, deadline);
+            let rejection = guard.reject_with(Kind::DeadlineExceeded, Executed::Unknown, explain);
             return rejection.with_limit(allowed, elapsed);
         };
-        let rejection = guard.reject(Kind::Timeout, Executed::Unknown);
+        let explain = |_: &Counters| format!("a call took too long; `max` is {}", Rounded(max));
+        let rejection = guard.reject_with(Kind::Timeout, Executed::Unknown, explain);
         if has_grpc_max {
             let message = &"the call took too long for `max`";
             rejection.message(message).with_limit(max, elapsed)
@@ -206,10 +229,11 @@ where
             this.inner.poll(cx)
         };
         if let Poll::Ready(result) = polled {
-            if let Err(error) = &result {
-                if *this.has_grpc_max && is_cut(error) && this.deadline.has_used_max(time::now()) {
+            if result.as_ref().is_err_and(is_cut) {
+                if *this.has_grpc_max && this.deadline.has_used_max(time::now()) {
                     return Poll::Ready(Err(this.deadline.expire(true, this.guard)));
                 }
+                this.deadline.log_cut(this.guard);
             }
             this.guard
                 .record_classified(&result, |response| cover.judge(response));

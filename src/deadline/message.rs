@@ -8,6 +8,7 @@ use crate::error::Kind;
 use crate::telemetry::{Calls, Counter, Labels, Metered};
 
 use super::Format;
+use super::origin::{Origins, Times};
 
 /// The time left according to a message's fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,23 +72,29 @@ pub(super) fn remove_fields<Req: Carrier>(request: &mut Req, formats: &[Format])
 pub(super) struct Counters {
     calls: Calls,
     malformed: Counter,
+    pub(super) origins: Origins,
 }
 
 impl Metered for Counters {
     fn calls(&self) -> &Calls {
         &self.calls
     }
+
+    fn explain(&self, _: Kind) -> String {
+        self.origins.explain_arrival()
+    }
 }
 
 impl Counters {
     /// `kinds` are the rejections that the layer can return.
-    pub(super) fn new(labels: Labels, kinds: &[Kind]) -> Arc<Self> {
+    pub(super) fn new(labels: Labels, kinds: &[Kind], times: Times) -> Arc<Self> {
         Arc::new(Self {
             malformed: labels.counter(
                 "mainstay_deadline_malformed_total",
                 "Deadline fields that could not be read.",
             ),
             calls: Calls::new(labels, kinds),
+            origins: Origins::new(times),
         })
     }
 

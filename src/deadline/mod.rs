@@ -239,6 +239,7 @@ mod call;
 mod client;
 mod future;
 mod message;
+mod origin;
 #[cfg(feature = "http")]
 mod protocols;
 mod server;

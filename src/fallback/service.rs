@@ -146,8 +146,10 @@ fn second_service_failed(first: Degraded, shared: &Shared) -> Rejection {
         (_, Some(error), _) => (*error).into(),
         (.., code) => format!("the first service responded with {}", code.unwrap_or(0)).into(),
     };
-    let name = shared.calls().labels().name();
-    Rejection::new(Kind::SecondServiceFailed, Executed::Unknown, name).with_source(source.into())
+    let rejection = shared
+        .calls()
+        .rejection(Kind::SecondServiceFailed, Executed::Unknown);
+    shared.logged(rejection).with_source(source.into())
 }
 
 impl<S, Req, A, K> Future for ResponseFuture<S, Req, A, K>

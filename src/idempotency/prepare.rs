@@ -1,6 +1,7 @@
 //! The key and the fingerprint of a request.
 
 use std::error::Error as StdError;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use crate::error::Kind;
@@ -56,6 +57,8 @@ pub trait Prepare<Req>: Send + Sync + 'static {
 pub struct Unfit {
     pub(super) kind: Kind,
     pub(super) because: Option<Arc<dyn StdError + Send + Sync>>,
+    /// The limit that the body has exceeded, for the log. A larger type would enlarge the error.
+    pub(super) body_max: Option<NonZeroU32>,
 }
 
 impl Unfit {
@@ -64,6 +67,14 @@ impl Unfit {
         Self {
             kind,
             because: None,
+            body_max: None,
+        }
+    }
+
+    pub(crate) fn above_body_max(bytes: usize) -> Self {
+        Self {
+            body_max: u32::try_from(bytes).ok().and_then(NonZeroU32::new),
+            ..Self::new(Kind::BodyTooLarge)
         }
     }
 

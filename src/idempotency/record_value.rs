@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use crate::error::StackError;
 use crate::telemetry::{Labels, warning};
 
-use super::{Capture, Disposition, OnError, Stored, Tombstone, Unreadable};
+use super::{Capture, Disposition, Execution, OnError, Stored, Tombstone, Unreadable};
 
 /// The first byte of a record. `MessagePack` never uses it, and no record of an HTTP response
 /// starts with it.
@@ -139,6 +139,7 @@ impl RecordValue {
             return Stored::Record(record.bytes.into_boxed_slice().into());
         }
         let (tombstone, cause) = if record.is_exceeded {
+            Execution::mark_too_large(self.record_max);
             (Tombstone::TooLarge, "it is larger than `record_max`")
         } else {
             (Tombstone::Unrecordable, "its `Serialize` failed")

@@ -4,18 +4,20 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use crate::error::{Executed, Kind, Rejection, StackError};
-use crate::telemetry::{CallGuard, End, Metered};
+use crate::telemetry::{CallGuard, End};
 
 use super::Unfit;
-use super::shared::Cause;
+use super::explanation::Particulars;
+use super::shared::{Cause, Shared};
 
 /// A rejection that is not counted yet and does not carry the layer's name.
 #[derive(Debug)]
 pub(super) struct RejectReason {
     kind: Kind,
     executed: Executed,
-    retry_after: Option<Duration>,
+    has_retry_hint: bool,
     cause: Option<Cause>,
+    particulars: Particulars,
 }
 
 /// The retry hint for conditions that may end at any moment. The remaining lease is not a useful
@@ -27,8 +29,9 @@ impl RejectReason {
         Self {
             kind,
             executed,
-            retry_after: None,
+            has_retry_hint: false,
             cause: None,
+            particulars: Particulars::None,
         }
     }
 
@@ -51,12 +54,17 @@ impl RejectReason {
 
     /// Adds a hint to retry after one second.
     pub(super) const fn retry_soon(mut self) -> Self {
-        self.retry_after = Some(RETRY_AFTER);
+        self.has_retry_hint = true;
         self
     }
 
     pub(super) fn because(self, cause: Cause) -> Self {
         self.with_cause(Some(cause))
+    }
+
+    pub(super) const fn with_particulars(mut self, particulars: Particulars) -> Self {
+        self.particulars = particulars;
+        self
     }
 
     /// Adds the cause, if it is known.
@@ -70,6 +78,9 @@ impl From<Unfit> for RejectReason {
     fn from(invalid: Unfit) -> Self {
         Self {
             cause: invalid.because,
+            particulars: invalid
+                .body_max
+                .map_or(Particulars::None, Particulars::AboveBodyMax),
             ..Self::new(invalid.kind, Executed::No)
         }
     }
@@ -90,9 +101,9 @@ impl<E> From<RejectReason> for CallError<E> {
 
 impl<E: StackError> CallError<E> {
     /// Counts the error and converts it to the error type of the service.
-    pub(super) fn count<T: Metered, R: Deref<Target = T>>(
+    pub(super) fn count<T, R: Deref<Target = Shared<T>>>(
         self,
-        call_guard: &mut CallGuard<T, R>,
+        call_guard: &mut CallGuard<Shared<T>, R>,
     ) -> E {
         match self {
             Self::Inner(error) => {
@@ -105,13 +116,14 @@ impl<E: StackError> CallError<E> {
 }
 
 impl RejectReason {
-    fn count<T: Metered, R: Deref<Target = T>>(
+    fn count<T, R: Deref<Target = Shared<T>>>(
         self,
-        call_guard: &mut CallGuard<T, R>,
+        call_guard: &mut CallGuard<Shared<T>, R>,
     ) -> Rejection {
-        let mut rejection = call_guard.reject(self.kind, self.executed);
-        if let Some(wait) = self.retry_after {
-            rejection = rejection.with_retry_after(wait);
+        let explain = |shared: &Shared<T>| shared.explain_rejection(self.kind, self.particulars);
+        let mut rejection = call_guard.reject_with(self.kind, self.executed, explain);
+        if self.has_retry_hint {
+            rejection = rejection.with_retry_after(RETRY_AFTER);
         }
         if let Some(cause) = self.cause {
             rejection = rejection.with_source(cause);

@@ -180,10 +180,14 @@ impl<S: Service<Req, Error: StackError>, Req, C: AdmissionGuard> Admission<S, Re
                     slot.iter().for_each(C::resume);
                     let result = match inner.poll(cx) {
                         Poll::Ready(result) => result,
-                        Poll::Pending => match slot.as_mut().and_then(C::deadline_timer) {
-                            Some(timer) => Err(ready!(timer.poll(cx))),
-                            None => return Poll::Pending,
-                        },
+                        Poll::Pending => {
+                            let Some(timer) = slot.as_mut().and_then(C::deadline_timer) else {
+                                return Poll::Pending;
+                            };
+                            let late = ready!(timer.poll(cx));
+                            let call_guard = slot.as_mut().expect(AFTER_READY).call_guard();
+                            Err(call_guard.logged(late).into())
+                        }
                     };
                     let mut guard = slot.take().expect(AFTER_READY);
                     guard.call_guard().record_classified(&result, classify);

@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use pin_project::pin_project;
 
-use crate::context::{Deadline, Entered, enter_deadline};
+use crate::context::{Attempt, Deadline, Entered, enter_deadline};
 use crate::error::{Executed, Kind, Rejection};
-use crate::telemetry::Calls;
-use crate::time::{self, Instant, Timer};
+use crate::sync::Toggle;
+use crate::telemetry::{Calls, explain_kind};
+use crate::time::{self, Instant, Rounded, Timer};
 use crate::value::Name;
 
 /// The setting `deadline.total` of a stack.
@@ -35,12 +36,27 @@ pub(crate) struct DeadlineRoles {
 
 /// A layer's link to the deadline of its stack. It does nothing in a layer without a stack.
 #[derive(Debug, Default)]
-pub(crate) struct StackDeadline(OnceLock<(AssertUnwindSafe<Arc<dyn TotalTime>>, DeadlineRoles)>);
+pub(crate) struct StackDeadline(OnceLock<Link>);
+
+#[derive(Debug)]
+struct Link {
+    time: AssertUnwindSafe<Arc<dyn TotalTime>>,
+    roles: DeadlineRoles,
+    /// On if stacks with different deadlines share the layer. The log then names none of them.
+    is_shared: Toggle,
+}
 
 impl StackDeadline {
     /// Links the layer, unless a clone of the builder has linked it before.
     pub(crate) fn link(&self, total: Arc<dyn TotalTime>, roles: DeadlineRoles) {
-        self.0.get_or_init(|| (AssertUnwindSafe(total), roles));
+        let link = self.0.get_or_init(|| Link {
+            time: AssertUnwindSafe(Arc::clone(&total)),
+            roles,
+            is_shared: Toggle::new(false),
+        });
+        if !Arc::ptr_eq(&link.time, &total) {
+            link.is_shared.turn(true);
+        }
     }
 
     #[inline]
@@ -50,7 +66,42 @@ impl StackDeadline {
 
     /// Returns the time that the stack allows for a whole call.
     pub(crate) fn total(&self) -> Duration {
-        self.0.get().map_or(Duration::MAX, |(time, _)| time.total())
+        self.0.get().map_or(Duration::MAX, |link| link.time.total())
+    }
+
+    /// Returns the origin of a call's deadline for the log, if the layer belongs to one stack.
+    pub(crate) fn origin(&self) -> Option<String> {
+        let link = self.0.get().filter(|link| !link.is_shared.is_on())?;
+        Some(match link.time.total() {
+            Duration::MAX => "this stack did not set the deadline: it comes from the caller or \
+                              from another layer"
+                .to_owned(),
+            total => format!(
+                "the deadline is the earlier of the caller's and `deadline.total`, which is {}",
+                Rounded(total)
+            ),
+        })
+    }
+
+    /// Returns the log's text for a deadline that has passed.
+    pub(crate) fn explain(&self) -> String {
+        match self.origin() {
+            Some(origin) => format!("the deadline has passed; {origin}"),
+            None => explain_kind(Kind::DeadlineExceeded),
+        }
+    }
+
+    /// Like [`explain`](Self::explain), for a call that had the time `left` in this layer.
+    pub(crate) fn explain_after(&self, left: Duration) -> String {
+        let call = match Attempt::current() {
+            Some(attempt) => format!("attempt {}", attempt.number()),
+            None => "the call".to_owned(),
+        };
+        format!(
+            "{}; {call} reached this layer with {} left",
+            self.explain(),
+            Rounded(left)
+        )
     }
 
     /// Returns the deadline of a call that starts now, if this layer has to set it.
@@ -59,8 +110,8 @@ impl StackDeadline {
         match self
             .0
             .get()
-            .filter(|(_, roles)| roles.starts)
-            .map(|(time, _)| time.total())
+            .filter(|link| link.roles.starts)
+            .map(|link| link.time.total())
         {
             None | Some(Duration::MAX) => Deadline::NEVER,
             Some(total) => Deadline::within(total),
@@ -80,7 +131,7 @@ impl StackDeadline {
         deadline: impl FnOnce() -> Option<Deadline>,
         calls: &Calls,
     ) -> DeadlineTimer {
-        let ends = self.0.get().is_some_and(|(_, roles)| roles.ends);
+        let ends = self.0.get().is_some_and(|link| link.roles.ends);
         let at = ends.then(deadline).flatten().and_then(Deadline::instant);
         DeadlineTimer(AssertUnwindSafe(at.map(|at| ArmedTimer::new(at, calls))))
     }
@@ -105,9 +156,9 @@ struct ArmedTimer {
 impl DeadlineTimer {
     /// Returns a rejection at the deadline. Poll it while the inner future is pending.
     #[inline]
-    pub(crate) fn poll<E: From<Rejection>>(&mut self, cx: &mut Context<'_>) -> Poll<E> {
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Rejection> {
         match &mut *self.0 {
-            Some(timer) => timer.as_mut().poll(cx).map(E::from),
+            Some(timer) => timer.as_mut().poll(cx),
             None => Poll::Pending,
         }
     }

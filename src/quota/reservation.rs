@@ -74,7 +74,11 @@ impl Reservation {
     }
 
     pub(super) fn reject(&mut self, wait: Duration) -> Rejection {
-        let rejection = self.call_guard.reject(Kind::QuotaExhausted, Executed::No);
+        let is_queued = matches!(self.stage, Stage::Queued(_));
+        let explain = |shared: &Shared| shared.explain_exhausted(wait, is_queued);
+        let rejection = self
+            .call_guard
+            .reject_with(Kind::QuotaExhausted, Executed::No, explain);
         rejection.with_retry_after(wait)
     }
 

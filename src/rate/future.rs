@@ -20,7 +20,7 @@ use crate::time::{self, Instant};
 use super::bucket::Bucket;
 use super::layer::{Current, Shared};
 use super::policy::{Decision, Payment};
-use super::remote::SharedCall;
+use super::remote::{Exceeded, SharedCall};
 use super::{RateExceeded, Report};
 
 /// The response future of a [`RateLimit`](super::RateLimit).
@@ -108,10 +108,15 @@ impl Admitted {
         });
         let wait = match decision {
             Decision::At(at) => Duration::from_nanos(at.saturating_sub(arrival)),
-            Decision::Exceeded(wait) => {
-                return Err(self.reject(Kind::RateLimited, cost).with_retry_after(wait));
+            Decision::Exceeded(retry_after) => {
+                return Err(self.reject(Exceeded {
+                    retry_after,
+                    cost,
+                    time_left: Duration::from_nanos(ends.saturating_sub(arrival)),
+                    is_by_share: false,
+                }));
             }
-            Decision::NeverPasses => return Err(self.reject(Kind::CostTooHigh, cost)),
+            Decision::NeverPasses => return Err(self.reject_cost(cost)),
         };
         self.keep_for_refund(bucket, cost);
         Ok(slot.map(|slot| {
@@ -134,10 +139,7 @@ impl Admitted {
         match shared_call.decide().await {
             Ok(None) => Ok(self),
             Ok(Some(turn)) => self.wait(turn).await,
-            Err(exceeded) => {
-                let rejection = self.reject(Kind::RateLimited, exceeded.cost);
-                Err(rejection.with_retry_after(exceeded.retry_after))
-            }
+            Err(exceeded) => Err(self.reject(exceeded)),
         }
     }
 
@@ -150,9 +152,30 @@ impl Admitted {
         Ok(self)
     }
 
-    /// Returns a rejection, with the exceeded limits if the layer reports them.
-    fn reject(&mut self, kind: Kind, cost: u32) -> Rejection {
-        let rejection = self.call_guard.reject(kind, Executed::No);
+    #[cold]
+    fn reject(&mut self, exceeded: Exceeded) -> Rejection {
+        let explain = |shared: &Shared| shared.explain_exceeded(exceeded);
+        let rejection = self
+            .call_guard
+            .reject_with(Kind::RateLimited, Executed::No, explain);
+        self.add_limits(rejection, exceeded.cost)
+            .with_retry_after(exceeded.retry_after)
+    }
+
+    #[cold]
+    fn reject_cost(&mut self, cost: u32) -> Rejection {
+        let explain = |shared: &Shared| {
+            let limits = shared.describe_limits();
+            format!("a request costs {cost}, which is more than a limit allows at once; {limits}")
+        };
+        let rejection = self
+            .call_guard
+            .reject_with(Kind::CostTooHigh, Executed::No, explain);
+        self.add_limits(rejection, cost)
+    }
+
+    /// Adds the exceeded limits to a rejection, if the layer reports them.
+    fn add_limits(&self, rejection: Rejection, cost: u32) -> Rejection {
         let Some(bucket) = &self.bucket else {
             return rejection;
         };

@@ -52,6 +52,10 @@ pub(super) struct Exceeded {
     pub(super) retry_after: Duration,
     /// The units that the call needed of each limit.
     pub(super) cost: u32,
+    /// The time until the call's deadline.
+    pub(super) time_left: Duration,
+    /// True if this process's share has decided, instead of the store.
+    pub(super) is_by_share: bool,
 }
 
 /// The turn of a call, or `None` if it may pass now.
@@ -108,6 +112,8 @@ impl SharedCall {
             Err(Exceeded {
                 retry_after: wait,
                 cost: self.cost,
+                time_left: self.time_left(time::now()),
+                is_by_share: false,
             })
         } else {
             Ok(wait)
@@ -334,6 +340,8 @@ impl SharedCall {
             Decision::Exceeded(retry_after) => Err(Exceeded {
                 retry_after,
                 cost: self.cost.saturating_mul(shares),
+                time_left: self.time_left(now),
+                is_by_share: true,
             }),
             Decision::NeverPasses => unreachable!("a call above a burst does not apply"),
         }

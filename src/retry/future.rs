@@ -13,7 +13,7 @@ use crate::error::{Rejection, StackError};
 use crate::layer::DeadlineTimer;
 use crate::replay::Replay;
 use crate::sync::ServiceRef;
-use crate::telemetry::{CallGuard, End};
+use crate::telemetry::{CallGuard, End, Metered as _};
 
 use super::layer::Shared;
 use super::retrier::{AttemptResult, Retrier, Wait};
@@ -129,7 +129,10 @@ where
                 let this = forwarded.project();
                 let result = match this.inner.poll(cx) {
                     Poll::Ready(result) => result,
-                    Poll::Pending => Err(ready!(this.deadline_timer.poll(cx))),
+                    Poll::Pending => {
+                        let late = ready!(this.deadline_timer.poll(cx));
+                        Err(this.call_guard.logged(late).into())
+                    }
                 };
                 let outcome = this.classify.classify(result.as_ref());
                 this.call_guard.end(End::classified(&result, outcome));

@@ -59,11 +59,13 @@ impl ClientDeadline {
             };
             layer.link(Arc::clone(&total), roles);
         }
-        let bodies = parts.iter().filter_map(|part| match part {
+        let others = parts.iter().filter_map(|part| match part {
             Part::BodyTimeout(handle) => Some(handle.stack_deadline()),
+            // This layer uses its link only for the log.
+            Part::DeadlineClient(handle) => Some(handle.stack_deadline()),
             _ => None,
         });
-        for layer in self.shared_layers.iter().map(Arc::as_ref).chain(bodies) {
+        for layer in self.shared_layers.iter().map(Arc::as_ref).chain(others) {
             let roles = DeadlineRoles {
                 starts: true,
                 ends: false,

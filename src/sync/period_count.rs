@@ -1,19 +1,18 @@
 //! Counts events in periods, without a lock or a timer.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 /// The number of events in the current period. The first event after a period starts the next one.
 ///
-/// Loom does not model it: only the log depends on it. An event that races the start of a period
-/// may count for the period before.
+/// Loom does not model it: only the log depends on it. An event that races the end of a period may
+/// get a number of that period.
 #[derive(Debug, Default)]
 pub(crate) struct PeriodCount {
-    first_event: OnceLock<Instant>,
-    /// The start of the current period, in seconds after the first event.
+    /// The [second](second_of) in which the current period began.
     start: AtomicU32,
     count: AtomicU32,
 }
@@ -21,21 +20,29 @@ pub(crate) struct PeriodCount {
 impl PeriodCount {
     /// Adds an event, and returns its number within the period.
     pub(crate) fn add(&self, now: Instant, period: Duration) -> u32 {
-        let age = now.saturating_duration_since(*self.first_event.get_or_init(|| now));
-        let second = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
-        let next_start = |start| {
-            let has_ended = u64::from(second.saturating_sub(start)) >= period.as_secs();
-            has_ended.then_some(second)
-        };
         // Ordering: Relaxed suffices, because no other memory depends on these numbers.
-        let relaxed = Ordering::Relaxed;
-        if self
-            .start
-            .fetch_update(relaxed, relaxed, next_start)
-            .is_ok()
-        {
-            self.count.store(0, relaxed);
+        let second = second_of(now);
+        let start = self.start.load(Relaxed);
+        if u64::from(second.saturating_sub(start)) >= period.as_secs() {
+            let earlier = self.count.load(Relaxed);
+            let restarted = self.start.compare_exchange(start, second, Relaxed, Relaxed);
+            if restarted.is_ok() {
+                self.count.fetch_sub(earlier, Relaxed);
+            }
         }
-        self.count.fetch_add(1, relaxed).saturating_add(1)
+        self.count.fetch_add(1, Relaxed).saturating_add(1)
+    }
+}
+
+/// Numbers the seconds. The process's first event is in the middle of the range, because the paused
+/// clock of another runtime can be earlier.
+fn second_of(now: Instant) -> u32 {
+    const MIDDLE: u32 = u32::MAX / 2;
+    static FIRST: OnceLock<Instant> = OnceLock::new();
+    let first = *FIRST.get_or_init(|| now);
+    let seconds = |time: Duration| u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
+    match now.checked_duration_since(first) {
+        Some(later) => MIDDLE.saturating_add(seconds(later)),
+        None => MIDDLE.saturating_sub(seconds(first.duration_since(now))),
     }
 }

@@ -42,6 +42,14 @@ impl Metered for Shared {
     fn calls(&self) -> &Calls {
         &self.calls
     }
+
+    fn explain(&self, _: Kind) -> String {
+        let accept_ratio = self.policy.lock().config().accept_ratio;
+        format!(
+            "the service is overloaded, so some calls are not sent; it has accepted a smaller \
+             share of the calls than `accept_ratio`, which is {accept_ratio}"
+        )
+    }
 }
 
 impl Shared {

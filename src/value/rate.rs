@@ -154,6 +154,18 @@ impl Rate {
 }
 
 /// For example `10 per 1s`.
+impl Rate {
+    /// Lists limits with their bursts, for the log.
+    pub(crate) fn describe_all(rates: &[Self]) -> String {
+        let describe = |rate: &Self| match rate.burst {
+            Some(burst) => format!("{rate} with a `burst` of {burst}"),
+            None => rate.to_string(),
+        };
+        let texts: Vec<_> = rates.iter().map(describe).collect();
+        texts.join(" and ")
+    }
+}
+
 impl fmt::Display for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} per {:?}", self.count, self.period)

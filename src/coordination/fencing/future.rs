@@ -12,7 +12,7 @@ use crate::context::CapturedContext;
 use crate::coordination::gate::PendingEntry;
 use crate::coordination::{GateError, Permit};
 use crate::error::{Rejection, StackError};
-use crate::telemetry::{CallGuard, End};
+use crate::telemetry::{CallGuard, Causes, End, Metered as _};
 use crate::time::{self, Instant};
 
 use super::Bearer;
@@ -229,5 +229,7 @@ pub(super) fn reject(call_guard: &mut CallGuard<Shared>, error: GateError) -> Re
     }
     let rejection = error.rejection(call_guard.name());
     call_guard.end(End::Rejected(rejection.kind()));
+    let explain = || Causes(&rejection).to_string();
+    call_guard.calls().log_rejection(rejection.kind(), &explain);
     rejection
 }

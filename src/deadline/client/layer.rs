@@ -5,9 +5,10 @@ use std::sync::Arc;
 use tower::Layer;
 
 use crate::deadline::message::Counters;
+use crate::deadline::origin::Times;
 use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
-use crate::layer::{SettingsOnly, Validate, handle};
+use crate::layer::{SettingsOnly, StackDeadline, Validate, handle};
 use crate::sync::Settings;
 use crate::telemetry::{Calls, Labels, Metered};
 use crate::value::Name;
@@ -45,7 +46,11 @@ impl DeadlineClientLayer {
         config.validate()?;
         let labels = Labels::new("deadline_client", name.into());
         let shared = Shared {
-            counters: Counters::new(labels, &[Kind::DeadlineExceeded, Kind::Timeout]),
+            counters: Counters::new(
+                labels,
+                &[Kind::DeadlineExceeded, Kind::Timeout],
+                times(&config),
+            ),
             settings: Settings::new(config),
         };
         Ok(Self {
@@ -105,6 +110,12 @@ handle! {
     pub fn reconfigure(DeadlineClientConfig);
 }
 
+impl DeadlineClientHandle {
+    pub(crate) fn stack_deadline(&self) -> &StackDeadline {
+        &self.shared.counters.origins.stack
+    }
+}
+
 impl SettingsOnly for DeadlineClientHandle {
     type Config = DeadlineClientConfig;
 
@@ -120,5 +131,18 @@ impl SettingsOnly for DeadlineClientHandle {
 
     fn settings(&self) -> &Settings<DeadlineClientConfig> {
         &self.shared.settings
+    }
+
+    fn apply(&self, config: DeadlineClientConfig) {
+        let mut copy = self.shared.counters.origins.times.lock();
+        *copy = times(&config);
+        self.shared.settings.set(config);
+    }
+}
+
+const fn times(config: &DeadlineClientConfig) -> Times {
+    Times::Client {
+        margin: config.margin,
+        min: config.min,
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tower::Layer;
 
 use crate::deadline::message::Counters;
+use crate::deadline::origin::Times;
 use crate::deadline::share::SharedRejections;
 use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
@@ -81,7 +82,7 @@ impl DeadlineServerLayer {
         let shared = Shared {
             rejected: expired("refused"),
             admitted: expired("passed"),
-            counters: Counters::new(labels, &[Kind::DeadlineExceeded]),
+            counters: Counters::new(labels, &[Kind::DeadlineExceeded], times(&config)),
             settings: Settings::new(config),
             rejections: SharedRejections::default(),
             has_warned_of_keyed_handler: Toggle::new(false),
@@ -189,5 +190,18 @@ impl SettingsOnly for DeadlineServerHandle {
 
     fn settings(&self) -> &Settings<DeadlineServerConfig> {
         &self.shared.settings
+    }
+
+    fn apply(&self, config: DeadlineServerConfig) {
+        let mut copy = self.shared.counters.origins.times.lock();
+        *copy = times(&config);
+        self.shared.settings.set(config);
+    }
+}
+
+const fn times(config: &DeadlineServerConfig) -> Times {
+    Times::Server {
+        max: config.max,
+        default_time: config.default_time,
     }
 }

@@ -12,7 +12,7 @@ use http_body::Body;
 
 use crate::context::{Carrier as _, Field};
 use crate::http::buffer::{BodyBuffer, ReadEnd, is_event_stream};
-use crate::idempotency::{Disposition, Tombstone, Unreadable};
+use crate::idempotency::{Disposition, Execution, Tombstone, Unreadable};
 use crate::time::{self, Timer};
 
 use super::ReadBody;
@@ -162,7 +162,12 @@ impl Recorder {
         response: &Response<ReadBody<B>>,
         progress: ReadProgress,
     ) -> Disposition {
+        let too_large = || {
+            Execution::mark_too_large(self.record_max);
+            Disposition::Tombstone(Tombstone::TooLarge)
+        };
         match progress {
+            ReadProgress::Incomplete(Tombstone::TooLarge) => too_large(),
             ReadProgress::Incomplete(reason) => Disposition::Tombstone(reason),
             ReadProgress::Failed => Disposition::Unknown,
             ReadProgress::Whole(partial) => {
@@ -171,7 +176,7 @@ impl Recorder {
                 let fits = |record: &Bytes| record.len() <= self.record_max;
                 match record.filter(fits) {
                     Some(record) => Disposition::Keep(record),
-                    None => Disposition::Tombstone(Tombstone::TooLarge),
+                    None => too_large(),
                 }
             }
         }

@@ -8,6 +8,7 @@ use crate::error::{ConfigError, Kind};
 use crate::layer::{SettingsOnly, Validate, handle};
 use crate::sync::Settings;
 use crate::telemetry::{Calls, Labels, Metered};
+use crate::time::Rounded;
 use crate::value::Name;
 
 use super::{RequestBody, RequestBodyConfig, RequestBodyLimit};
@@ -41,6 +42,18 @@ pub(super) struct Shared {
 impl Metered for Shared {
     fn calls(&self) -> &Calls {
         &self.calls
+    }
+
+    fn explain(&self, _: Kind) -> String {
+        let config = self.settings.get();
+        let idle = Rounded(*config.idle);
+        match config.min_rate {
+            0 => format!("the body of a request stalled; `idle` is {idle}"),
+            rate => format!(
+                "the body of a request stalled or arrived too slowly; `idle` is {idle}, and \
+                 `min_rate` is {rate} bytes a second"
+            ),
+        }
     }
 }
 

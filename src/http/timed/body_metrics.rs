@@ -1,7 +1,11 @@
 //! Metrics of response bodies.
 
+use std::time::Duration;
+
 use crate::error::Kind;
+use crate::layer::StackDeadline;
 use crate::telemetry::{CallGuard, Calls, Counter, End, Gauge, Labels, Metered};
+use crate::time::Rounded;
 use crate::value::Name;
 
 use super::policy::LimitKind;
@@ -17,6 +21,7 @@ pub(crate) struct BodyMetrics {
     idle: Counter,
     total: Counter,
     deadline: Counter,
+    pub(super) stack_deadline: StackDeadline,
 }
 
 impl BodyMetrics {
@@ -38,7 +43,19 @@ impl BodyMetrics {
             idle: timeouts(LimitKind::Idle),
             total: timeouts(LimitKind::Total),
             deadline: timeouts(LimitKind::Deadline),
+            stack_deadline: StackDeadline::default(),
             calls: Calls::new(labels, &[Kind::Timeout, Kind::DeadlineExceeded]),
+        }
+    }
+
+    fn explain_expiry(&self, by: LimitKind, limit: Rounded) -> String {
+        let message = by.message();
+        match (by, self.stack_deadline.origin()) {
+            (LimitKind::Deadline, Some(origin)) => {
+                format!("{message}, {limit} after its headers; {origin}")
+            }
+            (LimitKind::Deadline, None) => format!("{message}, {limit} after its headers"),
+            _ => format!("{message}; `{}` is {limit}", by.label()),
         }
     }
 
@@ -78,9 +95,11 @@ impl OpenBody {
         self.call_guard.end(end);
     }
 
-    pub(super) fn expire(&mut self, by: LimitKind) {
+    pub(super) fn expire(&mut self, by: LimitKind, limit: Duration) {
         self.call_guard.timeouts(by).increment(1);
         self.call_guard.end(End::Rejected(by.kind()));
+        let explain = || self.call_guard.explain_expiry(by, Rounded(limit));
+        self.call_guard.calls.log_rejection(by.kind(), &explain);
     }
 }
 

@@ -30,7 +30,6 @@ pub struct BodyTimeoutLayer<X = RequestContext> {
 pub(super) struct Shared {
     pub(super) settings: Settings<BodyTimeoutConfig>,
     pub(super) metrics: Arc<BodyMetrics>,
-    pub(super) stack_deadline: StackDeadline,
 }
 
 impl BodyTimeoutLayer {
@@ -47,7 +46,6 @@ impl BodyTimeoutLayer {
         let shared = Shared {
             settings: Settings::new(config),
             metrics: Arc::new(BodyMetrics::new("body_timeout", name.into())),
-            stack_deadline: StackDeadline::default(),
         };
         Ok(Self {
             shared: Arc::new(shared),
@@ -96,7 +94,7 @@ impl RefUnwindSafe for BodyTimeoutHandle {}
 
 impl BodyTimeoutHandle {
     pub(crate) fn stack_deadline(&self) -> &StackDeadline {
-        &self.shared.stack_deadline
+        &self.shared.metrics.stack_deadline
     }
 }
 

@@ -275,9 +275,10 @@ impl LimitTimer {
     }
 
     fn expire(&self, source: &mut Source, by: LimitKind, now: time::Instant) -> Rejection {
+        let details = self.state.expire(by, now);
         let name = match source {
             Source::Layer(open) => {
-                open.expire(by);
+                open.expire(by, details.limit);
                 open.name()
             }
             Source::Name(name) => name.clone(),
@@ -285,7 +286,6 @@ impl LimitTimer {
         if by.kind() != Kind::DeadlineExceeded {
             self.report_failure();
         }
-        let details = self.state.expire(by, now);
         Rejection::new(by.kind(), Executed::Unknown, name)
             .message(by.message())
             .with_limit(details.limit, details.elapsed)

@@ -14,7 +14,7 @@ use std::time::Duration;
 use crate::idempotency::time_limit::TimeLimited;
 use crate::idempotency::{Fenced, Store};
 use crate::telemetry::{Metered as _, event};
-use crate::time::{self, Instant, sleep_until};
+use crate::time::{self, Instant, Rounded, sleep_until};
 
 use super::guard::SentClaim;
 use super::handler::SharedExecution;
@@ -149,7 +149,10 @@ impl<T: Store> Heartbeat<'_, T> {
                 LeaseAction::Wait(None) => return,
                 LeaseAction::Lost => self.report_lost(NOT_RENEWED_REASON),
                 LeaseAction::Ceiling => {
-                    return self.report_lost("the execution exceeded the ceiling");
+                    let ceiling = Rounded(self.sent.config.ceiling);
+                    let reason =
+                        format!("the execution exceeded the ceiling; `ceiling` is {ceiling}");
+                    return self.report_lost(&reason);
                 }
                 LeaseAction::Renew => {
                     let sent_at = time::now();
@@ -184,7 +187,7 @@ impl<T: Store> Heartbeat<'_, T> {
         }
     }
 
-    fn report_lost(&self, reason: &'static str) {
+    fn report_lost(&self, reason: &str) {
         if self.execution.mark_lost() {
             let shared = &self.sent.shared;
             shared.metrics.lease_lost.increment(1);

@@ -92,6 +92,10 @@ impl Proof {
         });
         result.map_err(|error| match error.rejection() {
             Some(rejection) => {
+                let explain = || {
+                    format!("an inner layer rejected the request, which keeps its key: {rejection}")
+                };
+                calls.log_rejection(Kind::OutcomeUnknown, &explain);
                 let unknown = calls.rejection(Kind::OutcomeUnknown, Executed::Unknown);
                 unknown.with_source(Arc::new(rejection.clone())).into()
             }

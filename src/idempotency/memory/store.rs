@@ -346,7 +346,10 @@ impl MemoryStore {
             |shard: &mut Shard, operation: &mut Operation<'_>| shard.claim(claim, now, operation);
         let shared = &self.shared;
         let reply = shared.with_shard_and_capacity(&claim.key, now, shared.evict_oldest, action);
-        reply.unwrap_or(Claimed::Full)
+        reply.unwrap_or_else(|| {
+            shared.capacity.log_full();
+            Claimed::Full
+        })
     }
 
     fn finish_now(&self, claim: &Claim, result: Stored) -> Fenced {

@@ -1,0 +1,82 @@
+//! Explains in the log where the deadline of a call came from.
+
+use std::time::Duration;
+
+use crate::context::Deadline;
+use crate::layer::StackDeadline;
+use crate::sync::Lock;
+use crate::time::{Instant, Rounded};
+
+/// The settings that the log names. They are a copy, because a running call holds only the counters
+/// of its layer.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Times {
+    Client {
+        margin: Duration,
+        min: Duration,
+    },
+    Server {
+        max: Duration,
+        default_time: Duration,
+    },
+}
+
+/// The possible origins of the deadlines in one layer.
+#[derive(Debug)]
+pub(super) struct Origins {
+    pub(super) times: Lock<Times>,
+    pub(super) stack: StackDeadline,
+}
+
+impl Origins {
+    pub(super) fn new(times: Times) -> Self {
+        Self {
+            times: Lock::new(times),
+            stack: StackDeadline::default(),
+        }
+    }
+
+    pub(super) fn is_client(&self) -> bool {
+        matches!(*self.times.lock(), Times::Client { .. })
+    }
+
+    /// Returns the text for a call that is rejected before it starts.
+    pub(super) fn explain_arrival(&self) -> String {
+        let Times::Client { margin, min } = *self.times.lock() else {
+            return "the request arrived with no time left; the caller or an outer layer set its \
+                    deadline"
+                .to_owned();
+        };
+        let mut parts = vec![
+            "the call was not sent, because too little time was left".to_owned(),
+            format!("`margin` is {}", Rounded(margin)),
+        ];
+        if !min.is_zero() {
+            parts.push(format!("`min` is {}", Rounded(min)));
+        }
+        parts.extend(self.stack.origin());
+        parts.join("; ")
+    }
+
+    /// Returns the text for a running call that its deadline has ended.
+    pub(super) fn explain_expiry(&self, started: Instant, deadline: Deadline) -> String {
+        let time = deadline.remaining(started);
+        // A deadline from the caller also limits the body.
+        let is_from_caller = deadline.of_body() == deadline;
+        let times = *self.times.lock();
+        let origin = match times {
+            Times::Client { margin, .. } => {
+                let text = self.stack.explain_after(time);
+                return format!("{text}, including a `margin` of {}", Rounded(margin));
+            }
+            Times::Server { max, .. } if time == max => "this server's `max` is",
+            Times::Server { default_time, .. } if time == default_time && !is_from_caller => {
+                "the caller sent none, and this server's `default_time` is"
+            }
+            Times::Server { .. } => {
+                "this server did not set it: the caller's header or an outer layer allowed"
+            }
+        };
+        format!("the deadline has passed; {origin} {}", Rounded(time))
+    }
+}

@@ -1,0 +1,68 @@
+//! The log's texts for rejections. They quote no cause, because a cause can contain the request.
+
+use std::num::NonZeroU32;
+
+use crate::error::Kind;
+use crate::telemetry::explain_kind;
+
+use super::Tombstone;
+use super::shared::Shared;
+
+/// The particulars of a rejection that only the log shows.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Particulars {
+    None,
+    /// The request's body has more than this number of bytes.
+    AboveBodyMax(NonZeroU32),
+    Tombstone(Tombstone),
+    UnreadableRecord,
+}
+
+impl<T> Shared<T> {
+    pub(super) fn explain_rejection(&self, kind: Kind, particulars: Particulars) -> String {
+        let config = self.config();
+        let text = explain_kind(kind);
+        match (kind, particulars) {
+            (_, Particulars::AboveBodyMax(bytes)) => format!(
+                "the body of a request with a key is too large; `body_max` is {bytes} bytes"
+            ),
+            (_, Particulars::Tombstone(reason)) => format!(
+                "the earlier request with this key has run, but its response is not stored: {}",
+                self.explain_tombstone(reason)
+            ),
+            (_, Particulars::UnreadableRecord) => {
+                "the stored response cannot be read; another version may have written it".to_owned()
+            }
+            (Kind::BulkheadFull, _) => format!(
+                "too many requests with a key are running; `executions` is {}",
+                config.executions
+            ),
+            (Kind::TooManyWaiters, _) => format!(
+                "too many duplicates wait; `waiters_per_key` is {}, and `waiters` is {} for all keys",
+                config.waiters_per_key, config.waiters
+            ),
+            (Kind::NotReady, _) => {
+                "the claim of a key ended before the inner service was ready".to_owned()
+            }
+            (Kind::OutcomeUnknown, _) => {
+                format!("{text}, as after a timeout, a panic, a lost lease or a crash")
+            }
+            (Kind::ScopeMissing, _) => format!("{text}; the layer's `scope` found none"),
+            _ => text,
+        }
+    }
+
+    fn explain_tombstone(&self, reason: Tombstone) -> String {
+        let text = match (reason, self.exceeded_record_max.get()) {
+            (Tombstone::TooLarge, Some(bytes)) => {
+                return format!("it was too large, and `record_max` is {bytes} bytes");
+            }
+            (Tombstone::TooLarge, None) => "it was too large for `record_max` or for the store",
+            (Tombstone::Streaming, _) => "it was a stream, or took longer than `stream_after`",
+            (Tombstone::Demoted, _) => "the store dropped it for lack of memory",
+            (Tombstone::Unrecordable, _) => "it was an error, or could not be recorded",
+            (Tombstone::ByHandler, _) => "the handler or a verdict chose not to keep it",
+        };
+        text.to_owned()
+    }
+}
