@@ -105,3 +105,24 @@ fn the_guide_has_every_page_of_the_manual() {
         }
     }
 }
+
+#[test]
+fn each_kind_has_a_row_in_the_tests_of_the_log() {
+    let table = include_str!("logs/kinds.rs")
+        .split_once("const TABLE")
+        .unwrap()
+        .1;
+    let table = table.split_once("\n];").unwrap().0;
+    let list = include_str!("../src/error/kind.rs")
+        .split_once("\nkinds! {")
+        .unwrap()
+        .1;
+    let entries = list
+        .lines()
+        .filter_map(|line| line.trim().split_once(": \""));
+    let kinds: Vec<_> = entries.map(|(kind, _)| format!("Kind::{kind},")).collect();
+    for kind in &kinds {
+        assert!(table.contains(kind), "tests/logs/kinds.rs lacks {kind}");
+    }
+    assert_eq!(kinds.len(), table.matches("Kind::").count());
+}

@@ -107,6 +107,26 @@ async fn new_settings_keep_the_limit_and_the_gauge_follows_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn gauge_of_permits_follows_a_fixed_or_an_adaptive_limit() {
+    let metrics = Metrics::of("bulkhead", "peer");
+    let layer = metrics
+        .record(|| BulkheadLayer::new("peer", 7))
+        .unwrap()
+        .classify(ByStatus);
+    let gauge = || metrics.value("mainstay_bulkhead_permits", None).to_string();
+    assert_eq!(gauge(), "7");
+    layer.handle().resize(9).unwrap();
+    assert_eq!(gauge(), "9");
+    layer.handle().reconfigure(config()).unwrap();
+    load(layer.layer(service_fn(respond)), 503).await;
+    assert_eq!(gauge(), "8");
+    layer.handle().reconfigure(config().enabled(false)).unwrap();
+    assert_eq!(gauge(), "100");
+    drop(layer);
+    assert_eq!(gauge(), "0");
+}
+
+#[tokio::test(start_paused = true)]
 async fn open_streams_cannot_keep_the_limit_low() {
     let layer = layer().classify(ByStatus).hold(UntilBodyEnd);
     let service = layer.layer(service_fn(respond));

@@ -1,0 +1,121 @@
+//! The line of a deadline shows where that deadline came from.
+
+use mainstay::Deadline;
+use mainstay::deadline::{DeadlineClientConfig, DeadlineServerConfig, DeadlineServerLayer};
+use mainstay::grpc::IdempotentMethods;
+use mainstay::stack::Stack;
+use mainstay::timeout::TimeoutLayer;
+use tower::{Layer as _, ServiceExt as _};
+
+use crate::connection::connection;
+use crate::fixtures::{assert_logged, get, lines, name, request, send, work};
+use crate::support::{Events, MS, SECOND};
+
+async fn hang() -> std::io::Result<()> {
+    std::future::pending().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadline_of_a_stack_is_named_with_its_value() {
+    let events = Events::capture();
+    let stack = Stack::plain_client(name())
+        .timeout(SECOND)
+        .deadline(1900 * MS);
+    stack.build().unwrap().run(hang).await.unwrap_err();
+    assert_logged(&events, "`deadline.total`, which is 1.9s; attempt 2");
+}
+
+#[tokio::test(start_paused = true)]
+async fn stack_without_a_timeout_logs_its_deadline() {
+    let events = Events::capture();
+    let stack = |seconds| {
+        Stack::plain_client(name())
+            .deadline(SECOND * seconds)
+            .without_timeout()
+    };
+    let by_breaker = stack(1).build().unwrap();
+    let by_bulkhead = stack(2).without_breaker().build().unwrap();
+    let by_retry = stack(3)
+        .without_breaker()
+        .without_bulkhead()
+        .build()
+        .unwrap();
+    by_breaker.run(hang).await.unwrap_err();
+    by_bulkhead.run(hang).await.unwrap_err();
+    by_retry.run(hang).await.unwrap_err();
+    for seconds in 1..=3 {
+        assert_logged(&events, &format!("`deadline.total`, which is {seconds}s"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deadline_from_outside_is_not_blamed_on_the_stack() {
+    let events = Events::capture();
+    let stack = Stack::plain_client(name()).build().unwrap();
+    Deadline::within(SECOND)
+        .scope(stack.run(hang))
+        .await
+        .unwrap_err();
+    assert_logged(&events, "this stack did not set the deadline");
+}
+
+#[tokio::test(start_paused = true)]
+async fn layer_that_two_stacks_share_names_neither_deadline() {
+    let builder = Stack::plain_client(name());
+    let _first = builder.clone().deadline(2 * SECOND).build().unwrap();
+    let second = builder.deadline(SECOND).build().unwrap();
+    let events = Events::capture();
+    second.run(hang).await.unwrap_err();
+    assert_logged(&events, "the deadline has passed");
+    assert!(!lines(&events).concat().contains("deadline.total"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn server_names_the_caller_or_its_own_setting() {
+    let config = DeadlineServerConfig::default()
+        .default_time(SECOND)
+        .max(2 * SECOND);
+    let allows = |millis| request("GET", &[("x-request-timeout-ms", millis)]);
+    for (request, text) in [
+        (get(), "`default_time` is 1s"),
+        (allows("5000"), "`max` is 2s"),
+        (
+            allows("1000"),
+            "the caller's header or an outer layer allowed 1s",
+        ),
+        (allows("0"), "the request arrived with no time left"),
+    ] {
+        for has_timeout in [false, true] {
+            let layer = DeadlineServerLayer::new(name(), DeadlineServerConfig::default()).unwrap();
+            layer.handle().reconfigure(config.clone()).unwrap();
+            let timeout = has_timeout.then(|| TimeoutLayer::new(name(), 9 * SECOND).unwrap());
+            let service = (layer, tower::util::option_layer(timeout)).layer(work());
+            let events = Events::capture();
+            send(service, [request.clone()]).await;
+            assert_logged(&events, text);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tonic_client_names_its_max_or_its_deadline() {
+    let config = DeadlineClientConfig::default;
+    for (config, text) in [
+        (config().max(200 * MS), "`max` is 200ms"),
+        (config(), "`deadline.total`, which is 1s"),
+        (config().margin(150 * MS), "a `margin` of 150ms"),
+        (config().min(2 * SECOND), "`min` is 2s"),
+    ] {
+        let events = Events::capture();
+        let (channel, _silent_server) = connection();
+        let stack = Stack::tonic_client(name(), IdempotentMethods::default());
+        let stack = stack
+            .deadline(SECOND)
+            .send_deadline(config)
+            .build()
+            .unwrap();
+        let request = request("POST", &[]).map(tonic::body::Body::new);
+        stack.boxed(channel).oneshot(request).await.unwrap_err();
+        assert_logged(&events, text);
+    }
+}

@@ -1,0 +1,14 @@
+//! The lines that explain an incident at info level: their texts and their volume.
+
+#[path = "../support/mod.rs"]
+pub mod support;
+
+#[path = "../support/connection.rs"]
+mod connection;
+mod deadlines;
+mod fixtures;
+mod keys;
+mod kinds;
+mod limits;
+mod retries;
+mod volume;

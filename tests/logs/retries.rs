@@ -1,0 +1,127 @@
+//! The lines of a call that ends without a further attempt.
+
+use std::io;
+
+use mainstay::rate::RateLayer;
+use mainstay::retry::{RetryConfig, RetryLayer};
+use mainstay::stack::{FunctionStack, Preset, Stack};
+use mainstay::{Deadline, Rate};
+use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
+
+use crate::fixtures::{Web, assert_logged, get, lines, name, request, send, web};
+use crate::support::{Events, MS, SECOND};
+
+/// Makes a call through a client's stack, and returns its events.
+async fn call(config: RetryConfig, method: &str, transport: Web) -> Events {
+    let stack = Stack::client(name())
+        .timeout(SECOND)
+        .retry(config)
+        .build()
+        .unwrap();
+    let events = Events::capture();
+    let call = stack.service(transport).oneshot(request(method, &[]));
+    drop(Deadline::within(5 * SECOND).scope(call).await);
+    events
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_call_names_the_setting_that_ended_its_retries() {
+    let config = RetryConfig::default;
+    let asks_for_wait = || web(MS, 503, &[("retry-after", "6")]);
+    for (config, transport, text) in [
+        (
+            config(),
+            web(MS, 502, &[]),
+            "`attempts` is 3; last failure: the service responded with 502",
+        ),
+        (
+            config().max_delay(2 * SECOND),
+            asks_for_wait(),
+            "the service requested (6s) is above `max_delay`, which is 2s",
+        ),
+        (config(), asks_for_wait(), "(6s) would exceed the deadline"),
+        (
+            config(),
+            web(MS, 503, &[("x-should-retry", "false")]),
+            "forbids a retry",
+        ),
+        (
+            config().max_elapsed(500 * MS),
+            web(900 * MS, 502, &[]),
+            "`max_elapsed`, which is 500ms",
+        ),
+        (
+            config().retry_timeouts(false),
+            web(2 * SECOND, 200, &[]),
+            "`retry_timeouts` is false",
+        ),
+    ] {
+        assert_logged(&call(config, "GET", transport).await, text);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn post_that_may_have_run_is_logged_as_not_safe() {
+    let events = call(RetryConfig::default(), "POST", web(MS, 502, &[])).await;
+    assert_logged(&events, "not_safe: the request may have run");
+}
+
+#[tokio::test(start_paused = true)]
+async fn responses_that_are_not_failures_log_nothing() {
+    for status in [200, 404] {
+        let events = call(RetryConfig::default(), "POST", web(MS, status, &[])).await;
+        assert_eq!(lines(&events), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn error_of_a_transport_is_quoted_without_its_url() {
+    let text = "connection refused for http://shop/secret?token=secret";
+    let refuses =
+        service_fn(
+            move |_| async move { Err(io::Error::new(io::ErrorKind::ConnectionRefused, text)) },
+        );
+    let events = call(RetryConfig::default(), "GET", Web::new(refuses)).await;
+    assert_logged(&events, "last failure: connection refused for http://shop");
+}
+
+#[tokio::test(start_paused = true)]
+async fn text_of_another_services_error_is_not_logged() {
+    let events = Events::capture();
+    let fails = service_fn(async |is_io| -> Result<(), BoxError> {
+        if is_io {
+            return Err(io::Error::new(io::ErrorKind::ConnectionRefused, "secret").into());
+        }
+        Err("a secret row".into())
+    });
+    for is_io in [false, true] {
+        send(RetryLayer::new(name(), 2).unwrap().layer(fails), [is_io]).await;
+    }
+    assert_logged(&events, "the service returned an error");
+    assert_logged(&events, "I/O error: connection refused");
+}
+
+#[tokio::test(start_paused = true)]
+async fn function_stack_logs_no_row_and_no_private_type() {
+    let events = Events::capture();
+    let stack = FunctionStack::from(Stack::plain_client(name()).build().unwrap());
+    for _ in 0..30 {
+        let call = stack.run(async || Err::<(), _>(io::Error::other("a secret row")));
+        call.await.unwrap_err();
+    }
+    let failure = "last failure: the function returned an error";
+    assert_logged(&events, &format!("`attempts` is 3; {failure}"));
+    assert_logged(&events, &format!("calls failed; {failure}"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_of_an_inner_layer_is_not_blamed_on_the_service() {
+    let events = Events::capture();
+    let rate = RateLayer::http(name(), Rate::per_day(1)).unwrap();
+    let stack = Stack::preset(Preset::Batch, name()).around_attempt(rate);
+    let client = stack.build().unwrap().service(web(MS, 200, &[]));
+    for _ in 0..2 {
+        drop(client.clone().oneshot(get()).await);
+    }
+    assert_logged(&events, "the wait that an inner layer requested");
+}
