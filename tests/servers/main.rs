@@ -2,7 +2,7 @@
 
 mod bodies;
 mod compile_error_fixes;
-mod first_week;
+mod first_steps;
 mod growing_service;
 mod handlers;
 mod keyed_handlers;

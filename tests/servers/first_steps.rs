@@ -2,6 +2,7 @@
 
 use std::future::ready;
 use std::io;
+use std::sync::{Arc, Mutex};
 
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
@@ -9,6 +10,8 @@ use mainstay::coordination::LeaderElection;
 use mainstay::stack::{CallError, FunctionStack, Stack};
 use mainstay::trace::TraceContext;
 use mainstay::{Error, Rng};
+use tower::BoxError;
+use tracing::Instrument as _;
 
 use crate::growing_service::Runs;
 use crate::support::SECOND;
@@ -86,4 +89,50 @@ async fn own_error_keeps_its_status_only_if_unwrapped() {
         other => other.into_response(),
     };
     assert_eq!(response.status(), 404);
+}
+
+#[tokio::test(start_paused = true)]
+async fn boxed_error_becomes_an_anyhow_error_with_from_boxed() {
+    let stack: FunctionStack = Stack::plain_client("db").build().unwrap().into();
+    let result = stack
+        .run(|| ready(Err::<(), BoxError>("down".into())))
+        .await;
+    let result = result.map_err(|e| anyhow::Error::from_boxed(e.merge()));
+    assert_eq!(format!("{:#}", result.unwrap_err()), "down");
+}
+
+#[derive(Clone, Default)]
+struct Log(Arc<Mutex<String>>);
+
+impl io::Write for Log {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0
+            .lock()
+            .unwrap()
+            .push_str(&String::from_utf8_lossy(bytes));
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn consumer_logs_the_trace_id_only_with_a_span() {
+    let log = Log::default();
+    let writer = log.clone();
+    let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone());
+    let _default = tracing::subscriber::set_default(subscriber.log_internal_errors(false).finish());
+    let context = TraceContext::root(&Rng::thread());
+    let id = context.trace_id().to_string();
+    let work = async || tracing::warn!("booked");
+
+    context.clone().in_scope(work()).await;
+    let span = tracing::error_span!("message", trace.id = %context.trace_id());
+    context.in_scope(work()).instrument(span).await;
+
+    let text = log.0.lock().unwrap().clone();
+    let has_id: Vec<_> = text.lines().map(|line| line.contains(&id)).collect();
+    assert_eq!(has_id, [false, true], "{text}");
 }
