@@ -7,6 +7,7 @@ mod connection;
 mod empty_stream;
 mod error_pages;
 mod fixtures;
+mod margin;
 mod max_time;
 mod rejections;
 mod resets;

@@ -8,7 +8,8 @@ use http::Response;
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use mainstay::breaker::{BreakerConfig, BreakerHandle, BreakerLayer, Cause, OnPushback, State};
-use mainstay::grpc::{AtTrailers, ByCode, Code, SettledBody};
+use mainstay::grpc::{AtTrailers, ByCode, Code, IdempotentMethods, SettledBody};
+use mainstay::stack::Stack;
 use mainstay::{Executed, Kind, Ratio, Rejection, StackError};
 use tower::{BoxError, Layer, ServiceExt};
 
@@ -263,6 +264,23 @@ async fn custom_codes_apply_to_headers_and_trailers() {
         let _ = response.unwrap().into_body().collect().await;
     }
     assert_eq!(counts(&layer.handle()), (2, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn custom_codes_of_a_stack_need_settle_for_trailers() {
+    let by_code = ByCode::default().transient([Code::NotFound]);
+    let builder = || Stack::tonic_client("stock", IdempotentMethods::default()).classify(by_code);
+    let settled = builder().map_breaker(|it| it.settle(AtTrailers::new(by_code)));
+    for (stack, failures) in [(builder(), 0), (settled, 1)] {
+        let stack = stack.build().unwrap();
+        let server = tower::service_fn(|_| async {
+            Ok::<_, std::convert::Infallible>(reply("5").map(tonic::body::Body::new))
+        });
+        let request = request("/shop.Stock/Count").map(|_| tonic::body::Body::empty());
+        let response = stack.boxed(server).oneshot(request).await.unwrap();
+        response.into_body().collect().await.unwrap();
+        assert_eq!(counts(&stack.handle().breaker().unwrap()), (1, failures));
+    }
 }
 
 #[tokio::test(start_paused = true)]

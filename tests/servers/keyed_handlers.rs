@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use axum::body::Body;
 use axum::extract::Request;
-use axum::middleware::map_response;
+use axum::middleware::{map_request, map_response};
 use axum::response::{Redirect, Response};
 use axum::routing::{any, post};
 use axum::{Extension, Router};
@@ -15,10 +15,12 @@ use mainstay::http::{KeyHeader, route};
 use mainstay::idempotency::{
     IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig, release_key,
 };
-use mainstay::stack::Stack;
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
+use mainstay::stack::{FunctionStack, Outage as _, Registry, Stack};
 use tokio::time::sleep;
 use tower::ServiceExt as _;
 
+use crate::growing_service::Runs;
 use crate::support::SECOND;
 use crate::{request, status};
 
@@ -176,5 +178,107 @@ async fn release_key_does_not_reach_an_outer_layer() {
     for (app, retry) in [(inner.clone(), 503), (protect(inner), 409)] {
         assert_eq!(status(&app, keyed("/", "a")).await, 503);
         assert_eq!(status(&app, keyed("/", "a")).await, retry);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn post_without_a_key_is_cut_unless_a_key_is_required() {
+    for (header, expected, started) in [
+        (KeyHeader::new(), 504, 1),
+        (KeyHeader::new().required(), 400, 0),
+    ] {
+        let steps = Runs::default();
+        let counter = steps.clone();
+        let handler = post(async move || {
+            counter.add();
+            sleep(40 * SECOND).await;
+            counter.add();
+        });
+        let routes = Router::new().route("/", handler);
+        let app = protect_with(routes, IdempotencyConfig::at_most_once(), header);
+        let request = Request::post("/").body(Body::empty()).unwrap();
+        assert_eq!(status(&app, request).await, expected);
+        sleep(60 * SECOND).await;
+        assert_eq!(steps.take(), started);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn handler_of_28_s_needs_a_higher_shutdown_limit() {
+    let raised = ShutdownConfig::default().limit(40 * SECOND);
+    for (config, is_finished) in [(ShutdownConfig::default(), false), (raised, true)] {
+        let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
+        let keys = IdempotencyLayer::http("shop", IdempotencyConfig::at_most_once(), store);
+        let keys = keys.unwrap().single_tenant();
+        let registry = Registry::new();
+        let stack = Stack::server("shop")
+            .part(keys.handle())
+            .registry(&registry);
+        let (routes, finished) = slow_route(28);
+        let app = routes
+            .route_layer(route(keys))
+            .layer(stack.build().unwrap());
+        assert_eq!(status(&app, keyed("/", "a")).await, 504);
+
+        let shutdown = Shutdown::on(async {}, config).unwrap().registry(&registry);
+        assert_eq!(shutdown.run().await.is_ok(), is_finished);
+        assert_eq!(finished.load(Relaxed), u32::from(is_finished));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unsent_call_uses_up_the_key_unless_it_is_released() {
+    for (releases, after_outage) in [(false, 409), (true, 200)] {
+        let bank = Stack::plain_client("bank").build().unwrap();
+        let circuit = bank.handle().breaker().unwrap().clone();
+        let bank: FunctionStack = bank.into();
+        let handler = post(async move || {
+            let result = bank
+                .run(|| std::future::ready(std::io::Result::Ok(())))
+                .await;
+            result.inspect_err(|error| {
+                if releases && error.executed() == mainstay::Executed::No {
+                    release_key();
+                }
+            })
+        });
+        let app = protect(Router::new().route("/", handler));
+        circuit.force_open();
+        assert_eq!(status(&app, keyed("/", "a")).await, 503);
+        circuit.reset();
+        assert_eq!(status(&app, keyed("/", "a")).await, after_outage);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn payment_after_a_401_runs_once_only_with_the_same_key() {
+    for (next_key, charges) in [("a", 1), ("b", 2)] {
+        let requests = Arc::new(AtomicU32::new(0));
+        let reject_the_retry = map_request(move |request: Request| {
+            std::future::ready(match requests.fetch_add(1, Relaxed) {
+                1 => Err(StatusCode::UNAUTHORIZED),
+                _ => Ok(request),
+            })
+        });
+        let (routes, finished) = slow_route(5);
+        let bank = protect(routes).layer(reject_the_retry);
+        let client = Stack::client("bank")
+            .timeout(SECOND)
+            .build()
+            .unwrap()
+            .boxed(bank);
+        let pay = |key| {
+            let request = Request::post("/").header("idempotency-key", key);
+            client.clone().oneshot(request.body(String::new()).unwrap())
+        };
+        let result = pay("a").await;
+        assert_eq!(result.outage(), None);
+        assert_eq!(result.unwrap().status(), 401);
+        sleep(60 * SECOND).await;
+        assert_eq!(finished.load(Relaxed), 1);
+
+        pay(next_key).await.unwrap();
+        sleep(60 * SECOND).await;
+        assert_eq!(finished.load(Relaxed), charges);
     }
 }

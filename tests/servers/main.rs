@@ -12,6 +12,7 @@ mod notice;
 mod permits;
 #[path = "../support/mod.rs"]
 pub mod support;
+mod time_limits;
 mod uploads;
 
 use axum::Router;

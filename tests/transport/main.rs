@@ -10,4 +10,6 @@ mod pings;
 pub mod port;
 mod reqwest;
 mod server;
+#[cfg(target_os = "linux")]
+mod stalled_upload;
 mod tonic;
