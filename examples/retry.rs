@@ -53,7 +53,7 @@ async fn main() -> Result<(), ConfigError> {
     for item in [7, 8] {
         match stock.clone().oneshot(item).await {
             Ok(response) => println!("item {item}: {response}"),
-            Err(Error::Inner(DbError::Busy)) => println!("item {item}: busy in all attempts"),
+            Err(Error::Inner(DbError::Busy)) => println!("item {item}: still busy"),
             Err(Error::Inner(DbError::NotFound)) => println!("item {item}: not found"),
             Err(other) => println!("item {item}: {other:?}"),
         }
