@@ -329,6 +329,7 @@ pub mod benchmarks {}
     doc = "[operations.md#logs]: crate::guide::operations#logs",
     doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
     doc = "[status.md#which-checks-are-essential]: crate::guide::status#which-checks-are-essential",
+    doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/breaker.md"))]
@@ -337,6 +338,7 @@ pub mod breaker {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[limits.md]: crate::guide::limits",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
@@ -652,10 +654,11 @@ pub mod features {}
     doc = "[README.md#a-reqwest-client]: crate#a-reqwest-client",
     doc = "[any-service.md#a-message-consumer]: crate::guide::any_service#a-message-consumer",
     doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
-    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[batch-mode.md#the-settings]: crate::guide::batch_mode#the-settings",
+    doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
     doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
     doc = "[coordination.md#defaults]: crate::guide::coordination#defaults",
+    doc = "[coordination.md#how-do-i]: crate::guide::coordination#how-do-i",
     doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
     doc = "[docs/README.md#companion-crates]: crate::guide#companion-crates",
@@ -667,6 +670,7 @@ pub mod features {}
     doc = "[grpc.md#users-roles-and-idempotency-keys]: crate::guide::grpc#users-roles-and-idempotency-keys",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#defaults]: crate::guide::idempotency#defaults",
+    doc = "[idempotency.md#how-do-i]: crate::guide::idempotency#how-do-i",
     doc = "[idempotency.md#how-it-works]: crate::guide::idempotency#how-it-works",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
     doc = "[limits.md]: crate::guide::limits",
@@ -677,9 +681,14 @@ pub mod features {}
         doc = "[mainstay::coordination::LocalNode::quorum]: crate::guide::features"
     ),
     doc = "[mainstay::coordination::LocalNode::quorum]: crate::coordination::LocalNode::quorum",
+    cfg_attr(
+        not(feature = "shutdown"),
+        doc = "[mainstay::shutdown::Shutdown::leader]: crate::guide::features"
+    ),
+    doc = "[mainstay::shutdown::Shutdown::leader]: crate::shutdown::Shutdown::leader",
     doc = "[operations.md#warnings-about-the-set-up]: crate::guide::operations#warnings-about-the-set-up",
     doc = "[recipes.md#a-timeout-for-one-route]: crate::guide::recipes#a-timeout-for-one-route",
-    doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
+    doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
     doc = "[servers.md]: crate::guide::servers",
@@ -1024,6 +1033,7 @@ pub mod recipes {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[benchmarks.md]: crate::guide::benchmarks",
     doc = "[stability.md#pin-a-commit]: crate::guide::stability#pin-a-commit",
     doc = "[stability.md#platforms]: crate::guide::stability#platforms",
     doc = ""
@@ -1121,6 +1131,7 @@ pub mod scatter {}
     doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
     doc = "[coordination.md]: crate::guide::coordination",
     doc = "[coordination.md#defaults]: crate::guide::coordination#defaults",
+    doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/scheduled-jobs.md"))]

@@ -183,11 +183,15 @@
 //! | both | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `Unknown` | the deadline passed while the call ran |
 //! | client | [`Timeout`](crate::Kind::Timeout) | `Unknown` | `max` and the margin passed, but the caller would have waited longer |
 //!
-//! An outer breaker therefore counts a slow callee as a failure, but not a caller that was late.
+//! An outer breaker counts the `Timeout` as a failure, and treats `DeadlineExceeded` as the
+//! caller's own limit.
 //!
 //! A callee that respects the time it was given ends first, by the margin, and responds with 504 or
 //! `DEADLINE_EXCEEDED`. The layer passes that response through, and the breaker classifies it like
-//! any other response.
+//! any other response. **So a few callers with short deadlines can open a textbook circuit for all
+//! callers.** Use the default breaker, which opens only if nearly all calls fail. Or add
+//! `.map_deadline(|layer| layer.formats([]))` to the server's stack at the edge, which then ignores
+//! how long its callers wait.
 //!
 //! # Defaults
 //! | Setting | Default | Range |

@@ -1,4 +1,5 @@
 //! The table "When the service grows" of `docs/first-steps.md`, with one test for each row.
+//! Some rows of other pages are tested in the same way.
 
 use std::future::{pending, ready};
 use std::sync::Arc;
@@ -98,15 +99,33 @@ fn each_row_has_a_test_that_contains_its_code() {
     let tests: Vec<_> = source.split("\n// Row: ").skip(1).collect();
     assert_eq!(rows.len(), tests.len());
 
-    let compact = |code: &str| code.replace([' ', '\r', '\n', '\\'], "");
     for (row, test) in rows.into_iter().zip(tests) {
-        let (need, advice) = row.split_once(" | ").unwrap();
-        let without_link = need.split(']').next().unwrap().replace('[', "");
-        assert_eq!(without_link, test.lines().next().unwrap());
-        for code in advice.split('`').skip(1).step_by(2) {
-            let code = compact(code.trim_end_matches("..)"));
-            assert!(compact(test).contains(&code), "{need}: {code} is untested");
-        }
+        assert_tests_row(test, row);
+    }
+}
+
+#[test]
+fn rows_of_other_pages_have_the_tested_code() {
+    let source = include_str!("growing_service.rs");
+    for test in source.split("\n// Row of ").skip(1) {
+        let (path, test) = test.split_once(": ").unwrap();
+        let need = test.lines().next().unwrap();
+        let page = std::fs::read_to_string(path).unwrap();
+        let mut rows = page.lines().filter_map(|line| line.strip_prefix("| "));
+        assert_tests_row(test, rows.find(|row| row.starts_with(need)).expect(need));
+    }
+}
+
+/// Checks that the first test in `source` names the row, and contains each piece of its code.
+fn assert_tests_row(source: &str, row: &str) {
+    let test = source.split("\n// Row").next().unwrap();
+    let compact = |code: &str| code.replace([' ', '\r', '\n', '\\'], "");
+    let (need, advice) = row.split_once(" | ").unwrap();
+    let without_link = need.split(']').next().unwrap().replace('[', "");
+    assert_eq!(without_link, test.lines().next().unwrap());
+    for code in advice.split('`').skip(1).step_by(2) {
+        let code = compact(code.trim_end_matches("..)"));
+        assert!(compact(test).contains(&code), "{need}: {code} is untested");
     }
 }
 
@@ -195,21 +214,7 @@ async fn keyed_post_runs_once_only_on_protected_routes() {
     }
 }
 
-// Row: reject a request that has no idempotency key
-#[tokio::test(start_paused = true)]
-async fn post_without_a_required_key_does_not_run() {
-    use mainstay::http::KeyHeader;
-
-    let runs = Runs::default();
-    let keys = keys();
-    let keys = keys.prepare(KeyHeader::new().required());
-    let app = runs.failing_server().route_layer(route(keys));
-    let request = Request::post("/").body(String::new()).unwrap();
-    assert_eq!(app.oneshot(request).await.unwrap().status(), 400);
-    assert_eq!(runs.take(), 0);
-}
-
-// Row: ask who leads
+// Row of docs/coordination.md: ask who leads
 #[tokio::test(start_paused = true)]
 async fn follower_knows_the_leader_of_its_last_campaign() {
     let [first, second, third] = LocalNode::quorum("report").unwrap();
@@ -231,7 +236,7 @@ async fn follower_knows_the_leader_of_its_last_campaign() {
     assert_eq!(leader(), Some(first.id()), "it is out of date");
 }
 
-// Row: open the circuit if half of the last ten attempts fail
+// Row of docs/breaker.md: open the circuit if half of the last ten attempts fail
 #[tokio::test(start_paused = true)]
 async fn window_of_ten_opens_at_a_failure_with_half_failed() -> Result<(), mainstay::ConfigError> {
     let duration = 30 * SECOND;
@@ -331,7 +336,7 @@ async fn open_circuit_of_one_host_does_not_affect_another() -> Result<(), mainst
     Ok(())
 }
 
-// Row: wait for a database at start-up
+// Row of docs/retry.md: wait for a database at start-up, on the builder of `Stack::plain_client`
 #[tokio::test(start_paused = true)]
 async fn start_up_wait_needs_more_than_many_attempts() {
     let connects = async |stack: FunctionStack| {
@@ -349,7 +354,7 @@ async fn start_up_wait_needs_more_than_many_attempts() {
     assert!(!connects(attempts_only.build().unwrap().into()).await);
 }
 
-// Row: a client stack inside a retry layer or another client stack
+// Row of docs/retry.md: a client stack inside a retry layer or another client stack
 #[tokio::test(start_paused = true)]
 async fn inner_stack_retries_only_with_nested_retry() {
     let runs = Runs::default();
