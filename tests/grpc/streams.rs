@@ -279,7 +279,7 @@ async fn custom_codes_of_a_stack_need_settle_for_trailers() {
         let request = request("/shop.Stock/Count").map(|_| tonic::body::Body::empty());
         let response = stack.boxed(server).oneshot(request).await.unwrap();
         response.into_body().collect().await.unwrap();
-        assert_eq!(counts(&stack.handle().breaker().unwrap()), (1, failures));
+        assert_eq!(counts(stack.handle().breaker().unwrap()), (1, failures));
     }
 }
 
