@@ -45,7 +45,7 @@ impl<T> Shared<T> {
                 "the claim of a key ended before the inner service was ready".to_owned()
             }
             (Kind::OutcomeUnknown, _) => {
-                format!("{text}, as after a timeout, a panic, a lost lease or a crash")
+                format!("{text}, as after a timeout, an inner limit, a lost lease or a crash")
             }
             (Kind::ScopeMissing, _) => format!("{text}; the layer's `scope` found none"),
             _ => text,

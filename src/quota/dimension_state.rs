@@ -42,6 +42,13 @@ struct Reported {
     newest_call: u64,
 }
 
+/// A configured limit and the wait that it causes, for the log.
+pub(super) struct ConfiguredWait {
+    pub(super) dimension: Dimension,
+    pub(super) rate: Rate,
+    pub(super) wait: Duration,
+}
+
 /// The record of a call that has passed and been charged.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Charge {
@@ -142,6 +149,21 @@ impl DimensionState {
         let configured = self.configured.iter();
         let configured = configured.map(|(_, balance)| balance.wait(cost, ahead));
         configured.chain(reported).max().unwrap_or_default()
+    }
+
+    /// Returns each configured limit, with the wait that it causes at the end of the queue.
+    pub(super) fn configured_waits(
+        &self,
+        estimate: Tokens,
+    ) -> impl Iterator<Item = ConfiguredWait> {
+        let cost = self.dimension.cost(estimate);
+        self.configured
+            .iter()
+            .map(move |(rate, balance)| ConfiguredWait {
+                dimension: self.dimension,
+                rate: *rate,
+                wait: balance.wait(cost, self.queued),
+            })
     }
 
     /// Returns true if a call costs more than a whole limit.

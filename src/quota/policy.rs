@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use crate::time::Instant;
 
-use super::dimension_state::{Charge, DimensionState, FinishedCall};
+use super::dimension_state::{Charge, ConfiguredWait, DimensionState, FinishedCall};
 use super::ledger::Ledger;
 use super::margin::Margin;
 use super::named::{NamedLimits, NamedWait};
@@ -44,7 +44,7 @@ pub(super) struct Policy {
 /// A call that has not been charged yet.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Call {
-    estimate: Tokens,
+    pub(super) estimate: Tokens,
     route: Route,
     /// The index of the queue in which the call waits.
     pub(super) queue: usize,
@@ -168,6 +168,17 @@ impl Policy {
     pub(super) fn retry_hint(&mut self, call: &Call, now: Instant) -> Duration {
         let (named_wait, _) = self.next_wait(call, now);
         self.least_wait(Tokens::default(), named_wait, false, now)
+    }
+
+    /// Returns the configured limit that delays a call the most, if any does.
+    pub(super) fn tightest_configured(&self, estimate: Tokens) -> Option<ConfiguredWait> {
+        let limits = self
+            .states
+            .iter()
+            .flat_map(|state| state.configured_waits(estimate));
+        limits
+            .filter(|limit| !limit.wait.is_zero())
+            .max_by_key(|limit| limit.wait)
     }
 
     pub(super) fn leave_queue(&mut self, call: &Call) {

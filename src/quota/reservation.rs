@@ -10,6 +10,7 @@ use crate::sync::ShardedRef;
 use crate::telemetry::CallGuard;
 use crate::time::{self, Instant, runtime};
 
+use super::Tokens;
 use super::dimension_state::Charge;
 use super::layer::Shared;
 use super::policy::{Call, Decision, ResponseInfo};
@@ -65,7 +66,8 @@ impl Reservation {
             unreachable!("only a call in the queue waits")
         };
         let charged = wait_and_charge(&self.call_guard, call, since, allowed_wait).await;
-        let charge = charged.map_err(|wait| self.reject(wait))?;
+        let estimate = call.estimate;
+        let charge = charged.map_err(|wait| self.reject(estimate, wait))?;
         self.stage = Stage::Charged(charge);
         self.call_guard.waiting.decrement(1.0);
         let waited = time::now().saturating_duration_since(since);
@@ -73,9 +75,9 @@ impl Reservation {
         Ok(self)
     }
 
-    pub(super) fn reject(&mut self, wait: Duration) -> Rejection {
+    pub(super) fn reject(&mut self, estimate: Tokens, wait: Duration) -> Rejection {
         let is_queued = matches!(self.stage, Stage::Queued(_));
-        let explain = |shared: &Shared| shared.explain_exhausted(wait, is_queued);
+        let explain = |shared: &Shared| shared.explain_exhausted(estimate, wait, is_queued);
         let rejection = self
             .call_guard
             .reject_with(Kind::QuotaExhausted, Executed::No, explain);

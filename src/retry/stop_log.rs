@@ -50,8 +50,8 @@ impl LastAttempt<'_> {
                 "the attempt timed out, and `retry_timeouts` is false".to_owned()
             }
             (Stop::NotSafe, _) => {
-                "the request may have run, and neither its method nor an idempotency key declares \
-                 a second run safe"
+                "the request may have run, and is not declared safe to run twice, as by an \
+                 idempotency key, `retry_methods` (HTTP) or `IdempotentMethods` (gRPC)"
                     .to_owned()
             }
             (Stop::NotReplayable, _) => {

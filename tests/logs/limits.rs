@@ -12,7 +12,7 @@ use mainstay::timeout::TimeoutLayer;
 use mainstay::{Deadline, Rate};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
-use crate::fixtures::{assert_logged, burst, get, name, request, send, work};
+use crate::fixtures::{assert_logged, burst, get, name, request, send, web, work};
 use crate::support::{Events, Item, MS, SECOND};
 
 #[tokio::test(start_paused = true)]
@@ -121,6 +121,24 @@ async fn quota_names_its_wait_or_its_queue() {
         burst(QuotaLayer::new(name(), config).unwrap(), 4).await;
         assert_logged(&events, text);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn quota_names_only_the_limit_that_is_used_up() {
+    let events = Events::capture();
+    let config = QuotaConfig::default().requests([Rate::per_second(50), Rate::per_day(2)]);
+    burst(QuotaLayer::new(name(), config.clone()).unwrap(), 3).await;
+    assert_logged(&events, "used up; `requests` is 2 per 86400s; a wait");
+
+    let transport = web(MS, 429, &[("retry-after", "600")]).map_err(BoxError::from);
+    let service = QuotaLayer::http(name(), config).unwrap().layer(transport);
+    for _ in 0..2 {
+        send(service.clone(), [get()]).await;
+    }
+    assert_logged(
+        &events,
+        "the service has reported that its quota is used up",
+    );
 }
 
 #[tokio::test(start_paused = true)]
