@@ -396,6 +396,7 @@ pub mod caching {}
     doc = "[first-steps.md#when-the-lock-is-lost]: crate::guide::first_steps#when-the-lock-is-lost",
     doc = "[frameworks.md]: crate::guide::frameworks",
     doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
+    doc = "[operations.md#from-a-symptom-to-its-cause]: crate::guide::operations#from-a-symptom-to-its-cause",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
     doc = "[operations.md#warnings-about-the-set-up]: crate::guide::operations#warnings-about-the-set-up",
     cfg_attr(
@@ -414,6 +415,7 @@ pub mod caching {}
     doc = "[upgrading.md#from-0114]: crate::guide::upgrading#from-0114",
     doc = "[upgrading.md#from-0115]: crate::guide::upgrading#from-0115",
     doc = "[upgrading.md#from-0116]: crate::guide::upgrading#from-0116",
+    doc = "[upgrading.md#from-0117]: crate::guide::upgrading#from-0117",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
@@ -686,6 +688,7 @@ pub mod features {}
         doc = "[mainstay::shutdown::Shutdown::leader]: crate::guide::features"
     ),
     doc = "[mainstay::shutdown::Shutdown::leader]: crate::shutdown::Shutdown::leader",
+    doc = "[operations.md#from-a-symptom-to-its-cause]: crate::guide::operations#from-a-symptom-to-its-cause",
     doc = "[operations.md#warnings-about-the-set-up]: crate::guide::operations#warnings-about-the-set-up",
     doc = "[recipes.md#a-timeout-for-one-route]: crate::guide::recipes#a-timeout-for-one-route",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
@@ -975,6 +978,11 @@ pub mod migrating {}
     doc = "[first-steps.md#when-the-service-grows]: crate::guide::first_steps#when-the-service-grows",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
     doc = "[mainstay::error::Kind]: crate::error::Kind",
+    cfg_attr(
+        not(feature = "shutdown"),
+        doc = "[mainstay::shutdown::Shutdown::leader]: crate::guide::features"
+    ),
+    doc = "[mainstay::shutdown::Shutdown::leader]: crate::shutdown::Shutdown::leader",
     cfg_attr(
         not(feature = "stack"),
         doc = "[mainstay::stack::Registry::load]: crate::guide::features"
@@ -1374,6 +1382,7 @@ pub mod troubleshooting {}
     ),
     doc = "[mainstay::http::KeyHeader#nested-routers]: crate::http::KeyHeader#nested-routers",
     doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
+    doc = "[operations.md#from-a-symptom-to-its-cause]: crate::guide::operations#from-a-symptom-to-its-cause",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
     cfg_attr(
         docsrs,

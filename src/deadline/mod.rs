@@ -181,7 +181,7 @@
 //! |---|---|---|---|
 //! | both | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | there was no time left, or too little |
 //! | both | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `Unknown` | the deadline passed while the call ran |
-//! | client | [`Timeout`](crate::Kind::Timeout) | `Unknown` | `max` and the margin passed, but the caller would have waited longer |
+//! | client | [`Timeout`](crate::Kind::Timeout) | `Unknown` | `max` and the margin passed, but the caller would have waited longer. tonic ends the call without the margin |
 //!
 //! An outer breaker counts the `Timeout` as a failure, and treats `DeadlineExceeded` as the
 //! caller's own limit.

@@ -41,10 +41,16 @@ impl DeadlineClientConfig {
     crate::settings::setters! {
         /// The time to subtract from the remaining time. It allows for the network in both
         /// directions, and for the caller's own work on the response. Default: 5 ms.
+        ///
+        /// **tonic ends a call when `grpc-timeout` passes, so there the margin shortens the call.**
+        /// A margin above a tenth of the stack's deadline can also keep a hung server's circuit
+        /// closed. [`Duration::ZERO`] avoids both, but leaves no time for a fallback.
         pub const fn margin(margin: Duration);
 
         /// The longest time that the next service receives. Default: [`Duration::MAX`], which is no
         /// limit. Range: above zero, and at least [`min`](Self::min).
+        ///
+        /// With tonic, it includes the round trip.
         pub const fn max(max: Duration);
 
         /// The shortest time that is worth a call. With less time left, the call is rejected
