@@ -187,7 +187,8 @@ impl CacheConfig {
         let (default, only_http) = (Self::default(), "left out in a cache without HTTP");
         if self.ttl.is_none() && self.entries > 0 {
             let allowed = "set in a cache without HTTP";
-            return Err(ConfigError::new("ttl", "off", allowed));
+            let error = ConfigError::new("ttl", "off", allowed);
+            return Err(error.given("entries", self.entries));
         }
         if let Some(limit) = self.soft_timeout.filter(|_| self.stale_if_error.is_zero()) {
             let allowed = "left out while `stale_if_error` is 0";

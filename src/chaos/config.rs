@@ -92,8 +92,7 @@ impl ChaosConfig {
         let mut left = Ratio::ONE.millionths();
         for fault in Fault::ALL {
             let share = fault.share(self);
-            let allowed = "so small that the shares of all faults add up to at most 100%";
-            let invalid = || ConfigError::new(fault.label(), share, allowed);
+            let invalid = || self.share_error(fault);
             left = left.checked_sub(share.millionths()).ok_or_else(invalid)?;
         }
         for (field, time) in [("delay_time", self.delay_time), ("lasts", self.lasts)] {
@@ -102,5 +101,17 @@ impl ChaosConfig {
             }
         }
         Ok(())
+    }
+
+    fn share_error(&self, fault: Fault) -> ConfigError {
+        let allowed = "so small that the shares of all faults add up to at most 100%";
+        let mut error = ConfigError::new(fault.label(), fault.share(self), allowed);
+        for other in Fault::ALL {
+            let share = other.share(self);
+            if other != fault && share > Ratio::ZERO {
+                error = error.given(other.label(), format_args!("{share}"));
+            }
+        }
+        error
     }
 }

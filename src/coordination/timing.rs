@@ -71,10 +71,11 @@ impl TimingConfig {
             return Err(ConfigError::duration("tick", tick, "above zero"));
         }
         if ttl < tick.saturating_mul(10) || ttl > Duration::from_secs(86_400) {
-            return Err(ConfigError::duration("ttl", ttl, "10 ticks to one day"));
+            let error = ConfigError::duration("ttl", ttl, "10 ticks to one day");
+            return Err(error.given("tick", tick));
         }
         if margin >= ttl {
-            return Err(ConfigError::duration("margin", margin, "below the ttl"));
+            return Err(ConfigError::duration("margin", margin, "below the ttl").given("ttl", ttl));
         }
         if !(0.0..=0.5).contains(&drift) {
             return Err(ConfigError::new("drift", drift, "0 to 0.5"));

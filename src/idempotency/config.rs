@@ -189,15 +189,18 @@ impl IdempotencyConfig {
             return invalid("lease", self.lease, "at least 1 s");
         }
         if self.ceiling < self.lease {
-            return invalid("ceiling", self.ceiling, "at least the lease");
+            let error = ConfigError::duration("ceiling", self.ceiling, "at least the lease");
+            return Err(error.given("lease", self.lease));
         }
         if self.retention < self.ceiling || self.retention > RETENTION_MAX {
             let allowed = "at least the ceiling and at most 36500 days";
-            return invalid("retention", self.retention, allowed);
+            let error = ConfigError::duration("retention", self.retention, allowed);
+            return Err(error.given("ceiling", self.ceiling));
         }
         if self.store_timeout.is_zero() || self.store_timeout >= self.lease {
             let allowed = "above zero and below the lease";
-            return invalid("store_timeout", self.store_timeout, allowed);
+            let error = ConfigError::duration("store_timeout", self.store_timeout, allowed);
+            return Err(error.given("lease", self.lease));
         }
         if self.executions == 0 {
             return Err(ConfigError::new("executions", 0, "at least 1"));

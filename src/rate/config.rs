@@ -125,7 +125,8 @@ impl RateConfig {
         }
         if self.trial && !self.max_wait.is_zero() {
             let allowed = "false while `max_wait` is above zero, because a trial delays no call";
-            return Err(ConfigError::new("trial", true, allowed));
+            let error = ConfigError::new("trial", true, allowed);
+            return Err(error.given("max_wait", self.max_wait));
         }
         Ok(())
     }

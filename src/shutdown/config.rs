@@ -50,7 +50,7 @@ impl ShutdownConfig {
         match self.notice {
             Some(notice) if notice >= self.time_until_workers_stop() => {
                 let allowed = "below three quarters of `limit`";
-                Err(ConfigError::new("notice", format!("{notice:?}"), allowed))
+                Err(ConfigError::duration("notice", notice, allowed).given("limit", self.limit))
             }
             _ => Ok(()),
         }

@@ -4,13 +4,16 @@ use std::fmt;
 
 /// A setting that is out of range: its name, its value and the allowed range.
 ///
-/// Layers return it when they are made or reconfigured. A call never does.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Layers return it when they are made or reconfigured. A call never does. If the range depends on
+/// other settings, the error's text ends with their values. Equality ignores those values.
+#[derive(Clone, Eq)]
 pub struct ConfigError {
     /// The kind of the stack's layer that the setting belongs to, or empty.
     part: &'static str,
     field: &'static str,
-    value: String,
+    /// The rejected value, and then a note for each setting that the range depends on. They share
+    /// a field, because a larger error could trip clippy's `result_large_err` in users' code.
+    texts: Vec<String>,
     allowed: &'static str,
 }
 
@@ -30,13 +33,22 @@ pub(crate) fn current_name(name: &str) -> &str {
     renamed.map_or(name, |(_, current)| current)
 }
 
+/// Replaces the `Debug` texts of the largest and the smallest duration.
+pub(crate) fn readable_value(value: &str) -> &str {
+    match value {
+        "18446744073709551615.999999999s" => "unlimited",
+        "0ns" => "0s",
+        other => other,
+    }
+}
+
 impl ConfigError {
     /// Reports that `field` is `value` but must be `allowed`: a range or a condition.
     pub fn new(field: &'static str, value: impl fmt::Display, allowed: &'static str) -> Self {
         Self {
             part: "",
             field,
-            value: value.to_string(),
+            texts: vec![value.to_string()],
             allowed,
         }
     }
@@ -47,12 +59,21 @@ impl ConfigError {
         value: std::time::Duration,
         allowed: &'static str,
     ) -> Self {
-        Self {
-            part: "",
-            field,
-            value: format!("{value:?}"),
-            allowed,
-        }
+        Self::new(field, format_args!("{value:?}"), allowed)
+    }
+
+    /// Adds a setting that the range depends on. A duration is not rounded, because the rejected
+    /// value could then seem to be in range.
+    pub(crate) fn given(mut self, field: &str, value: impl fmt::Debug) -> Self {
+        let value = format!("{value:?}");
+        self.texts
+            .push(format!("; `{field}` is {}", readable_value(&value)));
+        self
+    }
+
+    /// Returns the end of the text, with the settings that the range depends on. It may be empty.
+    pub(crate) fn other_settings(&self) -> String {
+        self.texts.get(1..).unwrap_or_default().concat()
     }
 
     /// Names the layer of a stack that the setting belongs to.
@@ -75,7 +96,7 @@ impl ConfigError {
 
     /// Returns the rejected value, as text.
     pub fn value(&self) -> &str {
-        &self.value
+        self.texts.first().map_or("", String::as_str)
     }
 
     /// Returns the range or the condition that the value must meet.
@@ -84,16 +105,37 @@ impl ConfigError {
     }
 }
 
+impl PartialEq for ConfigError {
+    fn eq(&self, other: &Self) -> bool {
+        self.part == other.part
+            && self.field == other.field
+            && self.value() == other.value()
+            && self.allowed == other.allowed
+    }
+}
+
+/// Contains the text of `Display`, because a `main` that returns the error prints this form.
+impl fmt::Debug for ConfigError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "ConfigError({self})")
+    }
+}
+
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(part) = self.part() {
             write!(f, "{part}.")?;
         }
+        let others = self.other_settings();
+        let value = match self.value() {
+            // Programs may compare the released text "is 0ns, but must be above zero".
+            zero @ "0ns" if others.is_empty() => zero,
+            value => readable_value(value),
+        };
         write!(
             f,
-            "{} is {}, but must be {}",
+            "{} is {value}, but must be {}{others}",
             current_name(self.field),
-            self.value,
             self.allowed
         )
     }

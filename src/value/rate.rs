@@ -147,7 +147,12 @@ impl Rate {
             > LONGEST_REFILL.as_nanos()
         {
             let allowed = "short enough for the burst to come back within ten years";
-            return Err(ConfigError::duration("period", self.period, allowed));
+            let error = ConfigError::duration("period", self.period, allowed);
+            // The default burst comes back in one period, whatever the count is.
+            return Err(match self.burst {
+                Some(burst) => error.given("count", self.count).given("burst", burst),
+                None => error,
+            });
         }
         Ok(())
     }

@@ -249,7 +249,7 @@ fn invalid_settings_are_rejected_and_the_old_ones_stay() {
         ),
         (
             plain().max(MS).min(2 * MS),
-            "min is 2ms, but must be at most `max`",
+            "min is 2ms, but must be at most `max`; `max` is 1ms",
         ),
     ];
     for (config, sent) in wrong {

@@ -149,12 +149,12 @@ fn contradicting_layers_are_found_across_file_and_code() {
     assert_eq!(
         error("[payments]\ndeadline.total = '1s'"),
         ":1:2: payments.timeout.limit is 30s, but must be at most `deadline.total`, or an attempt \
-         could outlast the whole call"
+         could outlast the whole call; `deadline.total` is 1s"
     );
     assert_eq!(
         error("[payments]\ndeadline.total = '1s'\ntimeout.limit = '2s'"),
         ":3:17: payments.timeout.limit is '2s', but must be at most `deadline.total`, or an attempt \
-         could outlast the whole call"
+         could outlast the whole call; `deadline.total` is 1s"
     );
 }
 

@@ -146,6 +146,8 @@ fn variables_override_files_and_are_named_in_errors() {
         ("GOODS__SEARCH_API__RETRY", "not a setting"),
         ("ZERO__SEARCH_API__RETRY__ATTEMPTS", "0"),
         ("ZERO__LATER__RETRY", "1"),
+        ("MANY__SEARCH_API__BREAKER__PROBES", "2"),
+        ("MANY__SEARCH_API__BREAKER__PROBE_SUCCESSES", "3"),
         ("SLIP__SERCH_API__RETRY", "4"),
         ("FLAT_SEARCH_API_RETRY_ATTEMPTS", "4"),
         ("TEXT__SEARCH_API__RETRY", "4\nlater.retry = 5"),
@@ -184,6 +186,8 @@ fn with_variables() {
         let error = registry.load_env(prefix).unwrap_err().to_string();
         assert!(error.starts_with(start), "{error}");
     }
+    let error = registry.load_env("MANY").unwrap_err().to_string();
+    assert!(error.ends_with("; `probes` is 2"), "{error}");
     assert_eq!(summary(&search), json!([4, "1s", 6]));
     assert_eq!(value(&search, "breaker.window")["count"]["calls"], 50);
     let later = client("later", &registry);

@@ -122,7 +122,11 @@ fn invalid_leader_setting_changes_nothing_and_is_named() {
         (error.line(), error.field()),
         (Some(3), Some("orders.leader.min_remaining"))
     );
-    assert!(error.to_string().ends_with("below the ttl less the margin"));
+    assert!(
+        error
+            .to_string()
+            .ends_with("below the ttl less the margin; `ttl` is 2s; `margin` is 200ms")
+    );
     assert_eq!(once.handle().config(), IdempotencyConfig::default());
 }
 

@@ -10,6 +10,7 @@ mod builder;
 mod custom_layers;
 mod deadlines;
 mod defaults;
+mod dependent_ranges;
 mod dry_run;
 mod dry_run_comparison;
 mod effects;

@@ -61,11 +61,10 @@ impl LeaderConfig {
     pub fn validate(&self, timing: &Timing) -> Result<(), ConfigError> {
         if self.min_remaining >= timing.ttl().saturating_sub(timing.margin()) {
             let allowed = "below the ttl less the margin";
-            return Err(ConfigError::duration(
-                "min_remaining",
-                self.min_remaining,
-                allowed,
-            ));
+            let error = ConfigError::duration("min_remaining", self.min_remaining, allowed);
+            return Err(error
+                .given("ttl", timing.ttl())
+                .given("margin", timing.margin()));
         }
         Ok(())
     }
@@ -95,7 +94,8 @@ mod tests {
         let message = check(ms(900)).unwrap_err().to_string();
         assert_eq!(
             message,
-            "min_remaining is 900ms, but must be below the ttl less the margin"
+            "min_remaining is 900ms, but must be below the ttl less the margin; `ttl` is 1s; \
+             `margin` is 100ms"
         );
     }
 }

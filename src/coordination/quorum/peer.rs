@@ -11,6 +11,7 @@ use tower::{BoxError, Service};
 use crate::coordination::timing::divide;
 use crate::coordination::{AcceptorId, Clock, NodeId, Timing, TokenStore};
 use crate::error::ConfigError;
+use crate::telemetry::without_secrets;
 use crate::value::Name;
 
 use super::{AcceptorService, Ask, LeaseRequest, LeaseResponse, QuorumConfig, QuorumLease};
@@ -37,7 +38,10 @@ impl Nodes {
             return Err(ConfigError::new("nodes", node, "listed only once"));
         }
         let index = addresses.iter().position(|node| node == me);
-        let not_listed = || ConfigError::new("me", format_args!("{me:?}"), "one of the nodes");
+        let not_listed = || {
+            let nodes: Vec<_> = addresses.iter().map(without_secrets).collect();
+            ConfigError::new("me", format_args!("{me:?}"), "one of the nodes").given("nodes", nodes)
+        };
         let me = index.ok_or_else(not_listed)?;
         Ok(Self { addresses, me })
     }

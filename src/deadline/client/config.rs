@@ -78,7 +78,8 @@ impl DeadlineClientConfig {
             return Err(ConfigError::duration("max", self.max, "above zero"));
         }
         if self.min > self.max {
-            return Err(ConfigError::duration("min", self.min, "at most `max`"));
+            let error = ConfigError::duration("min", self.min, "at most `max`");
+            return Err(error.given("max", self.max));
         }
         Ok(())
     }

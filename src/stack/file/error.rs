@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use crate::value::readable_value;
+
 /// The maximum number of characters of a name or a value that a message quotes.
 const MAX_QUOTED_CHARS: usize = 100;
 
@@ -157,6 +159,12 @@ impl SettingsError {
         self
     }
 
+    /// Adds the values of the settings that the range depends on.
+    pub(super) fn with_other_settings(mut self, others: &str) -> Self {
+        self.details.advice.insert_str(0, others);
+        self
+    }
+
     pub(super) fn with_advice(mut self, advice: &str) -> Self {
         self.details.advice = format!(" ({})", quotable(advice));
         self
@@ -228,7 +236,10 @@ impl fmt::Display for SettingsError {
                 field,
                 value,
                 allowed,
-            } => write!(f, "{field} is {value}, but must be {allowed}"),
+            } => {
+                let value = readable_value(value);
+                write!(f, "{field} is {value}, but must be {allowed}")
+            }
             Problem::Name {
                 field,
                 missing,
