@@ -121,6 +121,13 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            // The statement may be the user's own, so the advice has a condition.
+            _ if self.is(&SqlState::UNDEFINED_TABLE) || self.is(&SqlState::INVALID_SCHEMA_NAME) => {
+                f.write_str(
+                    "the operation on PostgreSQL failed (if mainstay's tables are missing, call \
+                     `Database::migrate`, or `migrate_sagas` for sagas)",
+                )
+            }
             Self::Pool(_) => f.write_str("the pool returned no connection to PostgreSQL"),
             Self::Postgres(_) => f.write_str("the operation on PostgreSQL failed"),
             #[cfg(feature = "sqlx")]
