@@ -101,6 +101,7 @@
 //! warning.
 
 mod config;
+mod dropped_jobs;
 mod error;
 mod idempotency;
 mod sequence;
