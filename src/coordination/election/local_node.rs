@@ -12,6 +12,7 @@ use crate::error::ConfigError;
 use crate::sync::Toggle;
 use crate::value::Name;
 
+use super::constructors::require_runtime;
 use super::{ElectionConfig, LeaderElection};
 
 /// The largest odd number of acceptors that a lease supports.
@@ -62,6 +63,7 @@ impl LocalNode {
         if N % 2 == 0 || N > MAX_NODES {
             return Err(ConfigError::new("nodes", N, "an odd number from 1 to 63"));
         }
+        require_runtime()?;
         let name = name.into();
         let timing = Timing::new(TimingConfig::default())?;
         let clock = TokioClock::new();
@@ -123,7 +125,10 @@ struct Voter {
 
 impl Voter {
     fn new(name: &Name, id: AcceptorId, timing: Timing, clock: TokioClock) -> Self {
-        let tokens = EphemeralTokenStore::new(name.clone());
+        let tokens = match id {
+            AcceptorId(1) => EphemeralTokenStore::new(name.clone()),
+            _ => EphemeralTokenStore::unlogged(),
+        };
         Self {
             acceptor: AcceptorService::embedded(name.clone(), id, timing, tokens, clock),
             is_connected: Arc::new(Toggle::new(true)),
@@ -142,8 +147,10 @@ impl Voter {
         let is_itself = self.acceptor.id() == to.acceptor.id();
         if is_itself || (self.is_connected.is_on() && to.is_connected.is_on()) {
             Ok(())
+        } else if self.is_connected.is_on() {
+            Err("another node is disconnected".into())
         } else {
-            Err("the node is disconnected".into())
+            Err("this node is disconnected".into())
         }
     }
 }

@@ -30,6 +30,13 @@ impl EphemeralTokenStore {
         Self::with_record(name.into(), Some(record))
     }
 
+    /// Creates an empty store without the event, if another store of the quorum has logged it.
+    pub(in crate::coordination) fn unlogged() -> Self {
+        Self {
+            last: Lock::new(None),
+        }
+    }
+
     fn with_record(name: Name, last: Option<TokenRecord>) -> Self {
         event(
             &Labels::new("coordination", name),
