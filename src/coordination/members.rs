@@ -124,6 +124,12 @@ impl Votes {
         }
     }
 
+    pub(super) fn contains(self, members: &Members, id: AcceptorId) -> bool {
+        members
+            .index(id)
+            .is_some_and(|index| self.0 & (1 << index) != 0)
+    }
+
     pub(super) fn is_quorum(self, members: &Members) -> bool {
         self.len() >= members.quorum()
     }

@@ -17,8 +17,8 @@ use mainstay::coordination::{
 };
 use tokio::time::{Instant, sleep};
 
-use crate::fixtures::token;
-use crate::support::{SECOND, passes_in_own_process, runtime};
+use crate::fixtures::{only_loss, token};
+use crate::support::{Events, SECOND, passes_in_own_process, runtime};
 
 /// A temporary folder that is removed when it is dropped.
 ///
@@ -104,6 +104,25 @@ async fn removed_folder_ends_the_lease() {
     second.acquire(None).await.unwrap();
     assert!(matches!(first.renew().await, Err(RenewError::Lost)));
     assert!(second.renew().await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn removed_folder_is_named_in_the_warning() {
+    if passes_in_own_process("folder::removed_folder_is_named_in_the_warning") {
+        return;
+    }
+    let events = Events::capture();
+    let folder = Folder::new();
+    let election = LeaderElection::in_folder("invoices", &folder.0).unwrap();
+    let guard = election.campaign().await.unwrap();
+    let path = folder.0.join("invoices");
+    fs::remove_dir_all(&path).unwrap();
+    guard.run(sleep(60 * SECOND)).await.unwrap_err();
+    let path = path.display();
+    assert_eq!(
+        only_loss(&events),
+        format!("term 1 ended: the lock's folder {path} was removed or replaced")
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,6 +9,7 @@ mod metrics;
 mod peer;
 mod release_hints;
 mod request;
+mod responses;
 mod shared;
 
 pub use acceptor::{AcceptorFuture, AcceptorService};

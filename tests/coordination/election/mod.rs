@@ -5,6 +5,7 @@ mod exits;
 mod fixtures;
 mod guards;
 mod jobs;
+mod losses;
 mod model;
 mod resigning;
 mod seals;

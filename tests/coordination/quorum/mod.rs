@@ -11,6 +11,7 @@ mod handover;
 mod hourly;
 mod lease;
 mod once;
+mod outages;
 mod stack;
 mod telemetry;
 mod waits;

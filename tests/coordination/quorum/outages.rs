@@ -1,0 +1,76 @@
+//! The log of an election whose acceptors are down.
+
+use std::future::pending;
+
+use mainstay::coordination::{ElectionConfig, LeaderElection};
+use tokio::time::{sleep, timeout};
+use tower::ServiceExt as _;
+
+use super::fixtures::{Behaviour, Link, Net, TTL, ballot, prepare};
+use crate::fixtures::only_loss;
+use crate::support::Events;
+
+fn election() -> (LeaderElection, Vec<Link>) {
+    let (lease, links) = Net::new(3).node(1);
+    let election = LeaderElection::new("ledger", lease, ElectionConfig::default());
+    (election.unwrap(), links)
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_majority_is_named_and_the_log_stays_short() {
+    use Behaviour::{Fails, Hangs};
+    for (second, third, results) in [
+        (Fails, Fails, "2 failed; last error: the link is broken"),
+        (Hangs, Hangs, "2 did not respond in time"),
+        (
+            Fails,
+            Hangs,
+            "1 failed, 1 did not respond in time; last error: the link is broken",
+        ),
+    ] {
+        let (election, links) = election();
+        let events = Events::capture();
+        let guard = election.campaign().await.unwrap();
+        links[1].set(second);
+        guard.run(sleep(10 * TTL)).await.unwrap();
+        assert_eq!(
+            events.fields().len(),
+            1,
+            "a minority that is down is not logged"
+        );
+
+        links[2].set(third);
+        guard.run(pending::<()>()).await.unwrap_err();
+        timeout(200 * TTL, election.campaign()).await.unwrap_err();
+        let cause = format!("no majority: 1 of 3 nodes agreed, {results}");
+        assert_eq!(
+            only_loss(&events),
+            format!("term 1 expired: its lease of 1s was not renewed in time; {cause}")
+        );
+        let log = events.fields();
+        let last = log.last().unwrap();
+        assert!(
+            last.contains("lease unavailable") && last.ends_with(&cause),
+            "{log:#?}"
+        );
+        assert!(log.len() <= 5, "{log:#?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn vote_against_a_renewal_is_not_a_failed_request() {
+    let (election, links) = election();
+    let events = Events::capture();
+    links[1].set(Behaviour::Hangs);
+    let _guard = election.campaign().await.unwrap();
+    let rival = prepare(ballot(1000, 2));
+    links[1].acceptor.clone().oneshot(rival).await.unwrap();
+    links[1].set(Behaviour::Works);
+    links[2].set(Behaviour::Fails);
+    sleep(2 * TTL).await;
+    let loss = only_loss(&events);
+    assert!(
+        loss.contains("1 of 3 nodes agreed, 1 voted against, 1 failed"),
+        "{loss}"
+    );
+}
