@@ -1,8 +1,10 @@
 //! A quorum whose nodes all run in this process, and can be disconnected.
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use tower::{BoxError, Service as _, service_fn};
+use tower::{BoxError, Service};
 
 use crate::coordination::{
     AcceptorId, AcceptorService, EphemeralTokenStore, LeaseRequest, LeaseResponse, NodeId,
@@ -74,8 +76,7 @@ impl LocalNode {
         let node = |voter: &Voter| {
             let links = voters.iter().map(|to| {
                 let (id, from, to) = (to.acceptor.id(), voter.clone(), to.clone());
-                let send = move |request| from.clone().send(to.clone(), request);
-                (id, service_fn(send))
+                (id, VoterLink { from, to })
             });
             let id = NodeId(voter.acceptor.id().0);
             let config = QuorumConfig::new(timing).clock(clock);
@@ -152,5 +153,26 @@ impl Voter {
         } else {
             Err("this node is disconnected".into())
         }
+    }
+}
+
+/// The service by which one node calls another. `service_fn` would need tower's feature `util`.
+#[derive(Clone, Debug)]
+struct VoterLink {
+    from: Voter,
+    to: Voter,
+}
+
+impl Service<LeaseRequest> for VoterLink {
+    type Response = LeaseResponse;
+    type Error = BoxError;
+    type Future = Pin<Box<dyn Future<Output = Result<LeaseResponse, BoxError>> + Send>>;
+
+    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: LeaseRequest) -> Self::Future {
+        Box::pin(self.from.clone().send(self.to.clone(), request))
     }
 }
