@@ -56,6 +56,7 @@ struct Outage {
 pub(super) struct OpeningReason<'a> {
     /// The statistics that have opened the circuit.
     pub(super) stats: CallStats,
+    pub(super) slow_duration: Duration,
     /// The failure that has caused the transition. Printing it runs user code.
     pub(super) failure: Option<&'a dyn fmt::Display>,
 }
@@ -316,6 +317,8 @@ impl fmt::Display for OpeningReason<'_> {
         }
         if counts.slow > 0 {
             write!(f, ", and {} were slow", counts.slow)?;
+            let limit = time::Rounded(self.slow_duration);
+            write!(f, "; `slow_duration` is {limit}")?;
         }
         match self.failure {
             Some(failure) => write!(f, "; last failure: {failure}"),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::context::Deadline;
 use crate::layer::StackDeadline;
 use crate::sync::Lock;
-use crate::time::{Instant, Rounded};
+use crate::time::{self, Instant, Rounded};
 
 /// The settings that the log names. They are a copy, because a running call holds only the counters
 /// of its layer.
@@ -24,7 +24,8 @@ pub(super) enum Times {
 /// The possible origins of the deadlines in one layer.
 #[derive(Debug)]
 pub(super) struct Origins {
-    pub(super) times: Lock<Times>,
+    times: Lock<Times>,
+    changed_at: Lock<Option<Instant>>,
     pub(super) stack: StackDeadline,
 }
 
@@ -32,8 +33,15 @@ impl Origins {
     pub(super) fn new(times: Times) -> Self {
         Self {
             times: Lock::new(times),
+            changed_at: Lock::default(),
             stack: StackDeadline::default(),
         }
+    }
+
+    pub(super) fn set(&self, times: Times) {
+        let now = time::now();
+        *self.changed_at.lock() = Some(now);
+        *self.times.lock() = times;
     }
 
     pub(super) fn is_client(&self) -> bool {
@@ -72,6 +80,9 @@ impl Origins {
             Times::Server { max, .. } if time == max => "this server's `max` is",
             Times::Server { default_time, .. } if time == default_time && !is_from_caller => {
                 "the caller sent none, and this server's `default_time` is"
+            }
+            Times::Server { .. } if *self.changed_at.lock() > Some(started) => {
+                "the caller or this server's earlier settings allowed"
             }
             Times::Server { .. } => {
                 "this server did not set it: the caller's header or an outer layer allowed"

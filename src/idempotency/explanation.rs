@@ -34,7 +34,8 @@ impl<T> Shared<T> {
                 "the stored response cannot be read; another version may have written it".to_owned()
             }
             (Kind::BulkheadFull, _) => format!(
-                "too many requests with a key are running; `executions` is {}",
+                "too many handlers are running, including those whose callers have timed out or \
+                 left; `executions` is {}",
                 config.executions
             ),
             (Kind::TooManyWaiters, _) => format!(

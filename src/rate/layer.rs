@@ -89,6 +89,11 @@ impl Shared {
             Some(_) => parts.push("all processes share it".to_owned()),
             None => {}
         }
+        if let (calls, true) = self.buckets.without_key.count_and_is_recent(time::now()) {
+            parts.push(format!(
+                "calls without a key share one limit ({calls} so far)"
+            ));
+        }
         let config = &self.settings.get().config;
         if !config.max_wait.is_zero() {
             let wait = Rounded(call.retry_after);

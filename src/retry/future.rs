@@ -13,10 +13,11 @@ use crate::error::{Rejection, StackError};
 use crate::layer::DeadlineTimer;
 use crate::replay::Replay;
 use crate::sync::ServiceRef;
-use crate::telemetry::{CallGuard, End, Metered as _};
+use crate::telemetry::{CallGuard, Cause, End, Metered as _};
 
 use super::layer::Shared;
 use super::retrier::{AttemptResult, Retrier, Wait};
+use super::stop_log::log_forwarded;
 
 /// The response future of a [`Retry`](super::Retry).
 ///
@@ -135,6 +136,9 @@ where
                     }
                 };
                 let outcome = this.classify.classify(result.as_ref());
+                if let Some(failure) = outcome.failure().filter(|it| it.is_transient()) {
+                    log_forwarded(this.call_guard, Cause::of(&result, failure, this.classify));
+                }
                 this.call_guard.end(End::classified(&result, outcome));
                 Poll::Ready(result)
             }

@@ -1,8 +1,14 @@
 //! The log's text for a call that ends without a further attempt.
 
+use std::error::Error as StdError;
+use std::io;
+use std::iter::successors;
+
 use crate::classify::Pushback;
-use crate::error::Rejection;
+use crate::error::{Rejection, SOURCE_DEPTH_MAX};
+use crate::telemetry::Cause;
 use crate::time::Rounded;
+use crate::transport::is_of_known_client;
 
 use super::Stop;
 use super::layer::Shared;
@@ -12,14 +18,19 @@ pub(super) struct LastAttempt<'a> {
     pub(super) number: u32,
     pub(super) pushback: Pushback,
     pub(super) has_timed_out: bool,
-    /// Set if an inner layer has ended the attempt.
-    pub(super) rejection: Option<&'a Rejection>,
+    pub(super) cause: Cause<'a>,
 }
 
 impl LastAttempt<'_> {
-    /// Logs why no attempt follows. `describe` returns the failure, and runs only if a line is due.
-    pub(super) fn log<S>(&self, layer: &Shared<S>, why: Stop, describe: &dyn Fn() -> String) {
-        let explain = || format!("{}; last failure: {}", self.explain(layer, why), describe());
+    /// Logs why no attempt follows.
+    pub(super) fn log<S>(&self, layer: &Shared<S>, why: Stop) {
+        let explain = || {
+            format!(
+                "{}; last failure: {}",
+                self.explain(layer, why),
+                self.describe_failure()
+            )
+        };
         layer.counters().log_stop(why, &explain);
     }
 
@@ -49,6 +60,11 @@ impl LastAttempt<'_> {
             (Stop::NotSafe, _) if self.has_timed_out && !*config.retry_timeouts => {
                 "the attempt timed out, and `retry_timeouts` is false".to_owned()
             }
+            (Stop::NotSafe, _) if layer.lists.ignores_keys() => {
+                "the request may have run, its method is not declared safe to run twice, and \
+                 `ignore_keys` is on"
+                    .to_owned()
+            }
             (Stop::NotSafe, _) => {
                 "the request may have run, and is not declared safe to run twice, as by an \
                  idempotency key, `retry_methods` (HTTP) or `IdempotentMethods` (gRPC)"
@@ -59,20 +75,60 @@ impl LastAttempt<'_> {
                  large to record"
                     .to_owned()
             }
-            (Stop::Budget | Stop::NotReady | Stop::NotTransient | Stop::Nested, _) => {
-                why.to_string()
+            (Stop::Nested, _) => {
+                "the call runs inside another retry layer, and `nested` is `PassThrough`, so only \
+                 the outer layer can retry"
+                    .to_owned()
             }
+            (Stop::Budget | Stop::NotReady | Stop::NotTransient, _) => why.to_string(),
         }
+    }
+
+    /// Quotes only rejections and the errors of known clients. Any other error can contain the
+    /// call's data, such as a row or a key.
+    fn describe_failure(&self) -> String {
+        let Cause::Error(error) = self.cause else {
+            return self.cause.to_string();
+        };
+        let describe = |error: &(dyn StdError + 'static)| {
+            if error.is::<Rejection>() {
+                // Without its source, which can be the error of an earlier attempt.
+                return Some(error.to_string());
+            }
+            if is_of_known_client(error) {
+                return Some(Cause::Error(error).to_string());
+            }
+            let error = error.downcast_ref::<io::Error>()?;
+            Some(format!("an I/O error: {}", error.kind()))
+        };
+        let mut chain = successors(Some(error), |&error| error.source()).take(SOURCE_DEPTH_MAX);
+        chain
+            .find_map(describe)
+            .unwrap_or_else(|| "an error whose text only the caller gets".to_owned())
     }
 
     fn describe_wait(&self) -> String {
         let Pushback::After(wait) = self.pushback else {
             return format!("the wait after attempt {}", self.number);
         };
-        let sender = match self.rejection {
-            Some(_) => "an inner layer",
-            None => "the service",
+        let sender = match self.cause {
+            Cause::Error(error) if error.is::<Rejection>() => "an inner layer",
+            _ => "the service",
         };
         format!("the wait that {sender} requested ({})", Rounded(wait))
+    }
+}
+
+/// Logs the failure of a call that the layer has forwarded, unless the layer is off.
+#[cold]
+pub(super) fn log_forwarded<S>(layer: &Shared<S>, cause: Cause<'_>) {
+    if layer.call_settings().is_enabled {
+        let last = LastAttempt {
+            number: 1,
+            pushback: Pushback::None,
+            has_timed_out: false,
+            cause,
+        };
+        last.log(layer, Stop::Nested);
     }
 }

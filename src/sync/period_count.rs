@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// get a number of that period.
 #[derive(Debug, Default)]
 pub(crate) struct PeriodCount {
-    /// The [second](second_of) in which the current period began.
+    /// The [second](second_of) in which the current period began, or 0 before the first event.
     start: AtomicU32,
     count: AtomicU32,
 }
@@ -22,15 +22,17 @@ impl PeriodCount {
     pub(crate) fn add(&self, now: Instant, period: Duration) -> u32 {
         // Ordering: Relaxed suffices, because no other memory depends on these numbers.
         let second = second_of(now);
+        // The write comes first, so that a thread fetches the cache line only once.
+        let earlier = self.count.fetch_add(1, Relaxed);
         let start = self.start.load(Relaxed);
         if u64::from(second.saturating_sub(start)) >= period.as_secs() {
-            let earlier = self.count.load(Relaxed);
             let restarted = self.start.compare_exchange(start, second, Relaxed, Relaxed);
-            if restarted.is_ok() {
+            if restarted.is_ok() && start != 0 {
                 self.count.fetch_sub(earlier, Relaxed);
+                return 1;
             }
         }
-        self.count.fetch_add(1, Relaxed).saturating_add(1)
+        earlier.saturating_add(1)
     }
 }
 

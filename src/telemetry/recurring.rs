@@ -13,14 +13,16 @@ use crate::time::{self, Instant};
 use super::Labels;
 use super::events::recurring;
 
-/// Longer than a call with the default timeouts. So if a log shipper fails to send these lines, its
-/// own failures use up the allowance, and the feedback ends.
+/// Long enough that a limit in daily use logs only a few hundred lines a day.
 const PERIOD: Duration = Duration::from_secs(PERIOD_MINUTES * 60);
 const PERIOD_MINUTES: u64 = 10;
 /// The most lines of one [`Topic`] in a period. A service has fewer dependencies than this.
 const LINES_MAX: usize = 100;
 /// The share of one name or family in these lines, which leaves room for the other names.
-const LINES_PER_NAME_MAX: usize = 10;
+///
+/// A log shipper with a stack for each send logs its own failures. If it sends at least every 90 s,
+/// it uses up this share within a period, and the feedback ends.
+const LINES_PER_NAME_MAX: usize = 5;
 
 /// Logs the 1st, 10th, 100th and so on of the events in a period. So the log shows the start and
 /// the size of a burst.

@@ -3,6 +3,7 @@
 use crate::error::Kind;
 
 /// Returns true if rejections of this kind are logged only at debug level.
+#[inline]
 pub(super) const fn is_quiet(kind: Kind) -> bool {
     let has_own_event = matches!(
         kind,

@@ -1,8 +1,6 @@
 //! Counts calls by the origin of their trace context.
 
-use std::sync::Arc;
-
-use crate::telemetry::{Counter, Labels, Recurring};
+use crate::telemetry::{Counter, Labels};
 
 use crate::context::{Extracted, StateFound};
 
@@ -41,27 +39,6 @@ impl Origin {
 pub(super) struct OriginCounters {
     by_origin: Vec<(Origin, Counter)>,
     states_dropped: Counter,
-    malformed: Arc<Malformed>,
-}
-
-/// Separate from the other origins, so that a valid context never reaches the code that logs.
-#[derive(Debug)]
-struct Malformed {
-    counter: Option<Counter>,
-    log: Recurring,
-    labels: Labels,
-}
-
-impl Malformed {
-    #[cold]
-    fn count(&self) {
-        let Some(counter) = &self.counter else { return };
-        counter.increment(1);
-        let message = "a request has a malformed trace header";
-        let explain = || "the trace of that header is not continued".to_owned();
-        self.log
-            .report(&self.labels, message, Origin::Malformed.label(), &explain);
-    }
 }
 
 impl OriginCounters {
@@ -76,17 +53,8 @@ impl OriginCounters {
             );
             (*origin, counter)
         };
-        let (mut malformed, by_origin): (Vec<_>, _) = origins
-            .iter()
-            .map(counter)
-            .partition(|(origin, _)| *origin == Origin::Malformed);
         Self {
-            by_origin,
-            malformed: Arc::new(Malformed {
-                counter: malformed.pop().map(|(_, counter)| counter),
-                log: Recurring::default(),
-                labels: labels.clone(),
-            }),
+            by_origin: origins.iter().map(counter).collect(),
             states_dropped: labels.counter(
                 "mainstay_trace_states_dropped_total",
                 "Invalid tracestate fields that were dropped.",
@@ -97,8 +65,6 @@ impl OriginCounters {
     pub(super) fn count(&self, origin: Origin) {
         if let Some((_, counter)) = self.by_origin.iter().find(|(known, _)| *known == origin) {
             counter.increment(1);
-        } else if origin == Origin::Malformed {
-            self.malformed.count();
         }
     }
 

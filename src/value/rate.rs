@@ -158,7 +158,6 @@ impl Rate {
     }
 }
 
-/// For example `10 per 1s`.
 impl Rate {
     /// Lists limits with their bursts, for the log.
     pub(crate) fn describe_all(rates: &[Self]) -> String {
@@ -171,6 +170,7 @@ impl Rate {
     }
 }
 
+/// For example `10 per 1s`.
 impl fmt::Display for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} per {:?}", self.count, self.period)

@@ -119,3 +119,18 @@ async fn tonic_client_names_its_max_or_its_deadline() {
         assert_logged(&events, text);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn own_time_of_a_server_is_not_blamed_on_the_caller() {
+    let events = Events::capture();
+    let config = DeadlineServerConfig::default;
+    let layer = DeadlineServerLayer::new(name(), config().default_time(SECOND)).unwrap();
+    let service = (&layer, TimeoutLayer::new(name(), 9 * SECOND).unwrap()).layer(work());
+    let reload = async {
+        tokio::time::sleep(MS).await;
+        layer.handle().reconfigure(config()).unwrap();
+    };
+    tokio::join!(send(service, [get()]), reload);
+    assert_logged(&events, "`max` of the server that handles the request");
+    assert_logged(&events, "this server's earlier settings allowed 1s");
+}

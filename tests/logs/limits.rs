@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, StreamBody};
+use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer};
 use mainstay::quota::{QuotaConfig, QuotaLayer};
@@ -89,6 +90,22 @@ async fn rate_limit_names_its_burst_wait_queue_or_deadline() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn rate_limit_counts_the_calls_that_lack_a_key() {
+    let events = Events::capture();
+    let layer = RateLayer::new(name(), Rate::per_second(2)).unwrap();
+    burst(layer.key(|_: &Request<String>| None::<RateKey>), 3).await;
+    assert_logged(&events, "without a key share one limit (3 so far)");
+}
+
+#[tokio::test(start_paused = true)]
+async fn circuit_that_slow_calls_open_names_their_limit() {
+    let events = Events::capture();
+    let config = BreakerConfig::default().slow_duration(SECOND);
+    burst(BreakerLayer::new(name(), config).unwrap(), 50).await;
+    assert_logged(&events, "were slow; `slow_duration` is 1s");
+}
+
 struct Down;
 
 impl RateStore for Down {
@@ -146,7 +163,7 @@ async fn own_limit_of_a_request_is_not_blamed_on_the_setting() {
     let events = Events::capture();
     let layer = TimeoutLayer::new(name(), SECOND).unwrap();
     burst(layer.limit_by(|_: &Request<String>| Some(5 * MS)), 1).await;
-    assert_logged(&events, "took too long; this call had its own limit of 5ms");
+    assert_logged(&events, "took too long; this call's limit was 5ms");
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,12 +4,12 @@ use std::io;
 
 use mainstay::rate::RateLayer;
 use mainstay::retry::{RetryConfig, RetryLayer};
-use mainstay::stack::{FunctionStack, Preset, Stack};
+use mainstay::stack::{FunctionStack, Preset, SendWith as _, Stack};
 use mainstay::{Deadline, Rate};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{Web, assert_logged, get, lines, name, request, send, web};
-use crate::support::{Events, MS, SECOND};
+use crate::support::{Events, MS, SECOND, refusing_address};
 
 /// Makes a call through a client's stack, and returns its events.
 async fn call(config: RetryConfig, method: &str, transport: Web) -> Events {
@@ -75,14 +75,34 @@ async fn responses_that_are_not_failures_log_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn error_of_a_transport_is_quoted_without_its_url() {
-    let text = "connection refused for http://shop/secret?token=secret";
-    let refuses =
-        service_fn(
-            move |_| async move { Err(io::Error::new(io::ErrorKind::ConnectionRefused, text)) },
-        );
-    let events = call(RetryConfig::default(), "GET", Web::new(refuses)).await;
-    assert_logged(&events, "last failure: connection refused for http://shop");
+async fn failure_inside_another_retry_layer_names_nested() {
+    for is_on in [true, false] {
+        let events = Events::capture();
+        let inner = RetryLayer::new(name(), RetryConfig::default().enabled(is_on)).unwrap();
+        let layers = (RetryLayer::new(name(), 2).unwrap(), inner);
+        let fails = service_fn(async |()| Err::<(), BoxError>("secret".into()));
+        send(layers.layer(fails), [()]).await;
+        assert_eq!(lines(&events).concat().contains("`nested` is"), is_on);
+    }
+}
+
+#[tokio::test]
+async fn error_of_a_client_is_quoted_without_its_path_or_query() {
+    let events = Events::capture();
+    let stack = Stack::client(name()).retry(1).build().unwrap();
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let url = format!("http://{}/secret?token=secret", refusing_address());
+    let result = client.get(url).send_with(&stack).await;
+    result.unwrap_err();
+    assert_logged(&events, "error sending request");
+    assert_logged(&events, "refused");
+}
+
+#[tokio::test(start_paused = true)]
+async fn error_of_a_middleware_in_an_http_stack_is_not_quoted() {
+    let fails = service_fn(async |_| Err(io::Error::other("a secret key")));
+    let events = call(RetryConfig::default(), "POST", Web::new(fails)).await;
+    assert_logged(&events, "last failure: an I/O error");
 }
 
 #[tokio::test(start_paused = true)]
@@ -97,7 +117,7 @@ async fn text_of_another_services_error_is_not_logged() {
     for is_io in [false, true] {
         send(RetryLayer::new(name(), 2).unwrap().layer(fails), [is_io]).await;
     }
-    assert_logged(&events, "the service returned an error");
+    assert_logged(&events, "an error whose text only the caller gets");
     assert_logged(&events, "I/O error: connection refused");
 }
 
@@ -110,7 +130,7 @@ async fn function_stack_logs_no_row_and_no_private_type() {
         call.await.unwrap_err();
     }
     let failure = "last failure: the function returned an error";
-    assert_logged(&events, &format!("`attempts` is 3; {failure}"));
+    assert_logged(&events, "`attempts` is 3; last failure: an error whose");
     assert_logged(&events, &format!("calls failed; {failure}"));
 }
 

@@ -7,12 +7,11 @@ use futures::FutureExt as _;
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::rate::{RateConfig, RateLayer};
 use mainstay::timeout::TimeoutLayer;
-use mainstay::trace::TraceServerLayer;
 use mainstay::{Name, Rate};
 use tokio::time::sleep;
 use tower::{Layer as _, ServiceExt as _};
 
-use crate::fixtures::{Work, assert_logged, burst, get, lines, name, request, send, work};
+use crate::fixtures::{Work, assert_logged, burst, get, lines, name, work};
 use crate::support::{Events, MS, SECOND, passes_in_own_process};
 
 async fn time_out(name: Name, calls: usize) {
@@ -50,7 +49,7 @@ async fn many_layers_log_few_lines_and_hide_no_other_burst() {
         time_out(for_each_request.clone(), 1).await;
         time_out(name().in_family("hosts"), 1).await;
     }
-    assert_eq!(lines(&events).len(), 10 + 10);
+    assert_eq!(lines(&events).len(), 5 + 5);
     assert_logged(&events, "similar lines are left out for up to 10 minutes");
     for _ in 0..10_000 {
         time_out(name(), 1).await;
@@ -75,16 +74,16 @@ async fn dry_run_logs_no_rejection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn malformed_trace_header_is_logged_without_its_value() {
+async fn shipper_with_a_layer_for_each_send_stops_feeding_itself() {
     let events = Events::capture();
-    let service = TraceServerLayer::new(name()).layer(work());
-    send(
-        service,
-        vec![request("GET", &[("traceparent", "secret")]); 9],
-    )
-    .await;
-    assert_logged(&events, "a request has a malformed trace header");
-    assert_eq!(lines(&events).len(), 1);
+    let name = name();
+    let mut sends = 0;
+    while sends <= lines(&events).len() {
+        time_out(name.clone(), 1).await;
+        sleep(90 * SECOND).await;
+        sends += 1;
+        assert!(sends < 10);
+    }
 }
 
 /// Sends each line through a layer while it holds its own mutex.

@@ -134,8 +134,7 @@ impl SettingsOnly for DeadlineClientHandle {
     }
 
     fn apply(&self, config: DeadlineClientConfig) {
-        let mut copy = self.shared.counters.origins.times.lock();
-        *copy = times(&config);
+        self.shared.counters.origins.set(times(&config));
         self.shared.settings.set(config);
     }
 }

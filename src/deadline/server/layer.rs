@@ -193,8 +193,7 @@ impl SettingsOnly for DeadlineServerHandle {
     }
 
     fn apply(&self, config: DeadlineServerConfig) {
-        let mut copy = self.shared.counters.origins.times.lock();
-        *copy = times(&config);
+        self.shared.counters.origins.set(times(&config));
         self.shared.settings.set(config);
     }
 }
