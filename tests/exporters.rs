@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use mainstay::Name;
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
+use mainstay::stack::{Registry, Stack};
 use mainstay::telemetry::with_metrics_adapter;
 use metrics::Unit;
 use metrics_exporter_prometheus::PrometheusBuilder as OldExporter;
@@ -46,6 +47,27 @@ fn assert_recorded(page: &str) {
     ] {
         assert!(page.lines().any(|it| it == line), "{line} in {page}");
     }
+}
+
+#[test]
+fn fixed_bulkhead_of_a_stack_exports_its_limit_after_a_reload() {
+    let recorder = OldExporter::new().build_recorder();
+    let registry = Registry::new();
+    let build = || {
+        Stack::plain_client("db")
+            .bulkhead(7)
+            .registry(&registry)
+            .build()
+    };
+    let _stack = metrics::with_local_recorder(&recorder, build).unwrap();
+    let shows = |limit| {
+        let line = format!(r#"mainstay_bulkhead_permits{{layer="bulkhead",name="db"}} {limit}"#);
+        recorder.handle().render().lines().any(|it| it == line)
+    };
+    assert!(shows(7));
+    let file = "db.bulkhead.concurrency = 9".parse::<toml::Table>();
+    registry.apply(file.unwrap()).unwrap();
+    assert!(shows(9));
 }
 
 /// Returns true in a process that runs only this test. Otherwise, runs the test in such a process.

@@ -21,7 +21,9 @@ impl BulkheadLayer<UntilResponse, RequestContext> {
         name: impl Into<Name>,
         config: impl Into<BulkheadConfig>,
     ) -> Result<Self, ConfigError> {
-        Ok(BulkheadLayer::new(name, config)?.context(RequestContext::default()))
+        let layer = BulkheadLayer::new(name, config)?;
+        layer.handle().export_permits();
+        Ok(layer.context(RequestContext::default()))
     }
 }
 
@@ -39,7 +41,6 @@ impl BulkheadLayer<UntilBodyEnd, RequestContext> {
         name: impl Into<Name>,
         config: impl Into<BulkheadConfig>,
     ) -> Result<Self, ConfigError> {
-        let layer = BulkheadLayer::new(name, config)?;
-        Ok(layer.hold(UntilBodyEnd).context(RequestContext::default()))
+        Ok(BulkheadLayer::http(name, config)?.hold(UntilBodyEnd))
     }
 }

@@ -110,8 +110,10 @@ async fn new_settings_keep_the_limit_and_the_gauge_follows_it() {
 async fn gauge_of_permits_follows_a_fixed_or_an_adaptive_limit() {
     let metrics = Metrics::of("bulkhead", "peer");
     let layer = metrics
-        .record(|| BulkheadLayer::new("peer", 7))
+        .record(|| BulkheadLayer::http("peer", 7))
         .unwrap()
+        .context(mainstay::context::Ambient)
+        .hold(mainstay::bulkhead::UntilResponse)
         .classify(ByStatus);
     let gauge = || metrics.value("mainstay_bulkhead_permits", None).to_string();
     assert_eq!(gauge(), "7");
