@@ -105,7 +105,7 @@ impl CallDeadline {
             return;
         };
         // A channel ends the call one margin before the deadline.
-        if deadline.has_passed(time::now()) || layer.origins.is_client() {
+        if layer.origins.is_due(deadline) {
             let explain = || layer.origins.explain_expiry(started, deadline);
             layer
                 .calls()

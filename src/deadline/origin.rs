@@ -44,8 +44,14 @@ impl Origins {
         *self.times.lock() = times;
     }
 
-    pub(super) fn is_client(&self) -> bool {
-        matches!(*self.times.lock(), Times::Client { .. })
+    /// Returns true if the deadline has passed, or a client's call is within its margin.
+    pub(super) fn is_due(&self, deadline: Deadline) -> bool {
+        let left = deadline.time_left();
+        match *self.times.lock() {
+            // `grpc-timeout` is rounded down.
+            Times::Client { margin, .. } => left <= margin.saturating_add(Duration::from_millis(1)),
+            Times::Server { .. } => left.is_zero(),
+        }
     }
 
     /// Returns the text for a call that is rejected before it starts.
@@ -73,6 +79,18 @@ impl Origins {
         let is_from_caller = deadline.of_body() == deadline;
         let times = *self.times.lock();
         let origin = match times {
+            Times::Client { margin, .. } if !deadline.has_passed(time::now()) => {
+                let text = format!(
+                    "the call had {} until its deadline, and tonic ends a call earlier by a \
+                     `margin` of {}",
+                    Rounded(time),
+                    Rounded(margin)
+                );
+                return match self.stack.origin() {
+                    Some(origin) => format!("{text}; {origin}"),
+                    None => text,
+                };
+            }
             Times::Client { margin, .. } => {
                 let text = self.stack.explain_after(time);
                 return format!("{text}, including a `margin` of {}", Rounded(margin));

@@ -103,7 +103,7 @@ async fn tonic_client_names_its_max_or_its_deadline() {
     for (config, text) in [
         (config().max(200 * MS), "`max` is 200ms"),
         (config(), "`deadline.total`, which is 1s"),
-        (config().margin(150 * MS), "a `margin` of 150ms"),
+        (config().margin(150 * MS), "earlier by a `margin` of 150ms"),
         (config().min(2 * SECOND), "`min` is 2s"),
     ] {
         let events = Events::capture();

@@ -6,11 +6,12 @@ use http::{Request, Response};
 use http_body_util::{BodyExt as _, StreamBody};
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
+use mainstay::coordination::{LeaderConfig, LeaderElection, LeaderLayer};
 use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer};
 use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::rate::{Meter, RateConfig, RateKey, RateLayer, RateStore, Sharing};
 use mainstay::timeout::TimeoutLayer;
-use mainstay::{Deadline, Rate};
+use mainstay::{Deadline, Rate, Ratio};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{assert_logged, burst, get, name, request, send, web, work};
@@ -101,9 +102,24 @@ async fn rate_limit_counts_the_calls_that_lack_a_key() {
 #[tokio::test(start_paused = true)]
 async fn circuit_that_slow_calls_open_names_their_limit() {
     let events = Events::capture();
-    let config = BreakerConfig::default().slow_duration(SECOND);
-    burst(BreakerLayer::new(name(), config).unwrap(), 50).await;
+    let config = BreakerConfig::default()
+        .slow_duration(SECOND)
+        .slow_ratio(Ratio::percent(50).unwrap())
+        .min_calls(20);
+    burst(BreakerLayer::http(name(), config).unwrap(), 50).await;
     assert_logged(&events, "were slow; `slow_duration` is 1s");
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_that_rejects_calls_names_min_remaining() {
+    let events = Events::capture();
+    let election = LeaderElection::in_process(name()).unwrap();
+    let _guard = election.campaign().await.unwrap();
+    let config = LeaderConfig::default().min_remaining(8 * SECOND);
+    let layer = LeaderLayer::new(name(), election.watch(), config).unwrap();
+    tokio::time::sleep(2100 * MS).await;
+    burst(layer, 1).await;
+    assert_logged(&events, "of its term remain; `min_remaining` is 8s");
 }
 
 struct Down;

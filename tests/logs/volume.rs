@@ -126,7 +126,7 @@ async fn filter_keeps_rejections_from_a_writer_that_is_limited() {
         deadlocks: Mutex::default(),
     });
     tracing_subscriber::fmt()
-        .with_env_filter("info,mainstay::recurring=off")
+        .with_env_filter("info,mainstay::telemetry::recurring=off")
         .with_writer(Arc::clone(&shipper))
         .init();
     for _ in 0..3 {

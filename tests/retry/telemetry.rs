@@ -77,6 +77,11 @@ async fn timed_layer_records_durations_including_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn only_retries_stops_and_budget_changes_are_logged() {
+    // Other tests could use up the lines of this name.
+    let name = "telemetry::only_retries_stops_and_budget_changes_are_logged";
+    if crate::support::passes_in_own_process(name) {
+        return;
+    }
     let events = Events::capture();
     let one_a_second = WindowedConfig::default()
         .ratio(Ratio::ZERO)
@@ -95,8 +100,10 @@ async fn only_retries_stops_and_budget_changes_are_logged() {
     drop(service.oneshot(Request::default()).await);
     let stop = |why| format!("DEBUG message=call not retried layer=retry name=test why={why}");
     let change =
-        |what, detail| format!("INFO message={what} layer=retry name=test detail={detail}");
+        |what, detail: &str| format!("INFO message={what} layer=retry name=test detail={detail}");
     let error = std::any::type_name::<<Server as tower::Service<Request>>::Error>();
+    let last_failure =
+        format!("attempts: `attempts` is 2; last failure: an error of the type {error}");
     let retry = format!(
         "DEBUG message=retrying layer=retry name=test attempt=2 cause=an error of the type {error} wait=1ms"
     );
@@ -117,6 +124,7 @@ async fn only_retries_stops_and_budget_changes_are_logged() {
                 "failed calls are retried as usual"
             ),
             retry,
+            change("a call failed in all its attempts", &last_failure),
             stop("attempts"),
         ]
     );

@@ -10,8 +10,9 @@ use crate::coordination::{Leadership, LeadershipWatch, NodeId, NotLeader, Term, 
 use crate::error::{ConfigError, Executed, Kind, Rejection};
 use crate::layer::{LayerControl, LayerStats, Validate, handle};
 use crate::sync::{Settings, Toggle};
-use crate::telemetry::{CallGuard, Calls, Labels, Metered};
+use crate::telemetry::{CallGuard, Calls, Labels, Metered, Recurring};
 use crate::time::Instant;
+use crate::time::Rounded;
 use crate::value::Name;
 
 use super::{LeaderConfig, LeaderOnly};
@@ -176,6 +177,7 @@ pub(super) struct Shared {
     /// operation to read it.
     pub(super) switch: Toggle,
     settings: Settings<LeaderConfig>,
+    short_term_log: Recurring,
 }
 
 impl Metered for Shared {
@@ -188,6 +190,29 @@ impl Shared {
     /// Returns true if a call may start when `left` remains of the term.
     pub(super) fn may_start(&self, left: Duration) -> bool {
         !left.is_zero() && left >= self.settings.get().min_remaining
+    }
+
+    /// Logs a call that the leader rejects because only `left` remains of its term. Other
+    /// rejections of this kind are routine.
+    #[cold]
+    pub(super) fn log_short_term(&self, left: Duration) {
+        if left.is_zero() {
+            return;
+        }
+        let explain = || {
+            format!(
+                "this node leads, but only {} of its term remain; `min_remaining` is {}",
+                Rounded(left),
+                Rounded(self.settings.get().min_remaining)
+            )
+        };
+        let kind = Kind::NotLeader.label();
+        self.short_term_log.report(
+            self.calls.labels(),
+            "the layer rejects calls",
+            kind,
+            &explain,
+        );
     }
 }
 
@@ -219,6 +244,7 @@ impl LeaderLayer {
         config.validate(&seat.timing())?;
         let labels = Labels::new("leader", name.into());
         let shared = Shared {
+            short_term_log: Recurring::default(),
             calls: Calls::new(labels, &[Kind::NotLeader, Kind::LeadershipLost]),
             leadership: Box::new(seat),
             switch: Toggle::new(config.enabled),

@@ -66,7 +66,9 @@ where
         // Register the call before checking the term. From here on, a resigning leader waits for
         // it.
         let work = term.begin_work();
-        if !self.shared.may_start(term.remaining()) {
+        let left = term.remaining();
+        if !self.shared.may_start(left) {
+            self.shared.log_short_term(left);
             return Self::rejected(&mut call_guard);
         }
         // Replaces any value that the client sent.

@@ -97,6 +97,11 @@ async fn default_store_holds_the_documented_number_of_keys() {
 
 #[tokio::test(start_paused = true)]
 async fn store_warns_once_before_it_rejects_new_keys() {
+    // Other tests could use up the lines of this name.
+    let name = "store::eviction::store_warns_once_before_it_rejects_new_keys";
+    if crate::support::passes_in_own_process(name) {
+        return;
+    }
     for store in [memory(100, 1 << 30), memory(usize::MAX, 100 * KEY)] {
         let events = Events::capture();
         let event_count = || events.lines().len();
@@ -107,7 +112,8 @@ async fn store_warns_once_before_it_rejects_new_keys() {
         for key in 79..101 {
             claims(&store, &claim(key, 1)).await;
         }
-        assert_eq!(event_count(), 1);
+        assert_eq!(event_count(), 2);
+        assert!(events.fields()[1].contains("the store rejects new keys"));
         let event = events.fields().remove(0);
         assert!(
             event.contains("nearly full") && event.contains("80 keys"),
@@ -123,6 +129,6 @@ async fn store_warns_once_before_it_rejects_new_keys() {
         for key in 0..60 {
             claims(&store, &claim(key, 1)).await;
         }
-        assert_eq!(event_count(), 2);
+        assert_eq!(event_count(), 3);
     }
 }
