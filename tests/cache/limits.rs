@@ -107,3 +107,11 @@ fn setting_that_is_invalid_or_has_no_effect_is_an_error() {
     assert!(CacheLayer::http("a", largest.clone().body_max(1 << 30)).is_ok());
     assert!(CacheLayer::http("a", largest.body_max((1 << 30) + 1)).is_err());
 }
+
+#[test]
+fn error_for_a_missing_ttl_has_the_entries() {
+    let handle = Bench::new(config()).cache.handle();
+    let result = handle.reconfigure(CacheConfig::default().entries(7));
+    let text = result.unwrap_err().to_string();
+    assert!(text.ends_with("; `entries` is 7"), "{text}");
+}

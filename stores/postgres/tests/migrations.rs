@@ -2,7 +2,10 @@
 
 mod support;
 
-use mainstay_postgres::{Database, Tables};
+use std::error::Error as _;
+
+use mainstay::coordination::LeaseStore as _;
+use mainstay_postgres::{Database, PostgresLease, Tables};
 use support::Postgres;
 use tokio::task::JoinSet;
 
@@ -47,4 +50,17 @@ async fn repeated_migration_needs_no_right_to_create() {
     let kept = "SELECT token FROM mainstay.leases WHERE name = 'kept'";
     let token: i64 = admin.query_one(kept, &[]).await.unwrap().get(0);
     assert_eq!(token, 7);
+}
+
+#[tokio::test]
+async fn error_for_missing_tables_suggests_the_migration() {
+    let postgres = Postgres::start().await;
+    let database = Database::new(postgres.pool());
+    let mut lease = PostgresLease::new(&database, "job").unwrap();
+    let error = lease.acquire(None).await.unwrap_err();
+    let text = error.source().unwrap().to_string();
+    assert!(text.contains("call `Database::migrate`"), "{error:?}");
+
+    database.migrate().await.unwrap();
+    lease.acquire(None).await.unwrap();
 }

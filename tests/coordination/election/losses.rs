@@ -154,3 +154,15 @@ async fn local_node_names_the_disconnected_side() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_without_a_limit_logs_no_duration() {
+    let events = Events::capture();
+    let config = ShutdownConfig::default().limit(Duration::MAX);
+    Shutdown::on(async {}, config).unwrap().run().await.unwrap();
+    let log = events.fields().join("\n");
+    assert!(
+        log.contains("`ShutdownConfig::limit` is unlimited"),
+        "{log}"
+    );
+}

@@ -111,6 +111,8 @@ pub(crate) enum Behaviour {
     NeverReady,
     /// Requests arrive, except wait requests, which get the response that no lease is held.
     RespondsFree,
+    /// Every request gets the response of an acceptor that has just restarted.
+    Abstains,
 }
 
 /// A link to one acceptor. Clones share their state.
@@ -230,6 +232,7 @@ impl Service<LeaseRequest> for Link {
                 | Behaviour::LosesReplySilently
                 | Behaviour::RespondsFree => {}
                 Behaviour::Hangs | Behaviour::NeverReady => pending().await,
+                Behaviour::Abstains => return Ok(LeaseResponse::Silence),
                 Behaviour::Fails => return Err(Broken.into()),
                 Behaviour::Panics => panic!("the link panics on demand"),
             }

@@ -74,3 +74,19 @@ async fn vote_against_a_renewal_is_not_a_failed_request() {
         "{loss}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn restarted_acceptors_are_not_logged_as_failed() {
+    let (election, links) = election();
+    let events = Events::capture();
+    let guard = election.campaign().await.unwrap();
+    links[1].set(Behaviour::Abstains);
+    links[2].set(Behaviour::Abstains);
+    guard.run(pending::<()>()).await.unwrap_err();
+    sleep(TTL).await;
+    let loss = only_loss(&events);
+    assert!(
+        loss.ends_with("1 of 3 nodes agreed, 2 did not vote (as after a restart)"),
+        "{loss}"
+    );
+}

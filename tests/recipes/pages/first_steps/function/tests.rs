@@ -218,17 +218,24 @@ async fn rejection_becomes_a_503_or_504_in_a_handler() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn single_failures_are_logged_only_at_debug() {
-    for (filter, is_logged) in [("mainstay=info", false), ("mainstay=debug", true)] {
+async fn info_has_the_causes_and_debug_has_each_failure() {
+    for (filter, rejections, retries) in [("mainstay=info", 0, 0), ("mainstay=debug", 3, 2)] {
         let (log, _default) = Log::capture(filter);
-        let db: FunctionStack = Stack::plain_client("db")
+        // Stacks of one name share a limit on their lines, so no other test has this name.
+        let stack = Stack::plain_client("logged_db")
             .bulkhead(1)
-            .build()
-            .unwrap()
-            .into();
-        join_all([(); 2].map(|()| db.run(pending::<io::Result<()>>))).await;
-        for text in ["bulkhead_full", "timeout", "attempt"] {
-            assert_eq!(log.count(text) > 0, is_logged, "{text} with {filter}");
+            .timeout(ms(100));
+        let db: FunctionStack = stack.build().unwrap().into();
+        join_all([(); 4].map(|()| db.run(pending::<io::Result<()>>))).await;
+        for (text, expected) in [
+            ("`concurrency` is 1", 1),
+            ("`timeout.limit` is 100ms", 1),
+            ("`attempts` is 3", 1),
+            (r#"kind="bulkhead_full""#, rejections),
+            ("mainstay: retrying", retries),
+        ] {
+            let lines = log.lines_with("");
+            assert_eq!(log.count(text), expected, "{text} in {lines:#?}");
         }
     }
 }
