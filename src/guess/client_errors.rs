@@ -46,6 +46,14 @@ impl Client {
     }
 }
 
+/// Returns the text of a client's private error that names a cause and has no variable part.
+pub(crate) fn fixed_text(error: &dyn std::error::Error) -> Option<&'static str> {
+    let text = error.to_string();
+    ["dns error", "operation timed out"]
+        .into_iter()
+        .find(|fixed| *fixed == text)
+}
+
 #[cfg(test)]
 mod tests {
     use hyper_util::client::legacy;

@@ -17,7 +17,7 @@ use crate::telemetry::{CallGuard, Cause, End, Metered as _};
 
 use super::layer::Shared;
 use super::retrier::{AttemptResult, Retrier, Wait};
-use super::stop_log::log_forwarded;
+use super::stop_log::log_nested;
 
 /// The response future of a [`Retry`](super::Retry).
 ///
@@ -56,6 +56,7 @@ struct Forwarded<F, S, K> {
     classify: K,
     call_guard: CallGuard<Shared<S>, ServiceRef<Shared<S>>>,
     deadline_timer: DeadlineTimer,
+    is_nested: bool,
 }
 
 /// A call that this layer may retry. `stage` comes first, so that the attempt is dropped before the
@@ -89,6 +90,7 @@ impl<S: Service<Req>, Req, K, R, X> ResponseFuture<S, Req, K, R, X> {
         classify: K,
         call_guard: CallGuard<Shared<S>, ServiceRef<Shared<S>>>,
         deadline_timer: DeadlineTimer,
+        is_nested: bool,
     ) -> Self {
         Self {
             state: State::Forwarded(Forwarded {
@@ -96,6 +98,7 @@ impl<S: Service<Req>, Req, K, R, X> ResponseFuture<S, Req, K, R, X> {
                 classify,
                 call_guard,
                 deadline_timer,
+                is_nested,
             }),
         }
     }
@@ -136,8 +139,9 @@ where
                     }
                 };
                 let outcome = this.classify.classify(result.as_ref());
-                if let Some(failure) = outcome.failure().filter(|it| it.is_transient()) {
-                    log_forwarded(this.call_guard, Cause::of(&result, failure, this.classify));
+                let failure = outcome.failure();
+                if let Some(failure) = failure.filter(|it| it.is_transient() && *this.is_nested) {
+                    log_nested(this.call_guard, Cause::of(&result, failure, this.classify));
                 }
                 this.call_guard.end(End::classified(&result, outcome));
                 Poll::Ready(result)

@@ -6,7 +6,8 @@ use std::iter::successors;
 
 use crate::classify::Pushback;
 use crate::error::{Rejection, SOURCE_DEPTH_MAX};
-use crate::telemetry::Cause;
+use crate::guess::client_errors::fixed_text;
+use crate::telemetry::{Cause, without_secrets};
 use crate::time::Rounded;
 use crate::transport::is_of_known_client;
 
@@ -84,27 +85,24 @@ impl LastAttempt<'_> {
         }
     }
 
-    /// Quotes only rejections and the errors of known clients. Any other error can contain the
-    /// call's data, such as a row or a key.
     fn describe_failure(&self) -> String {
         let Cause::Error(error) = self.cause else {
             return self.cause.to_string();
         };
-        let describe = |error: &(dyn StdError + 'static)| {
+        let mut texts = Vec::new();
+        for error in successors(Some(error), |&error| error.source()).take(SOURCE_DEPTH_MAX) {
             if error.is::<Rejection>() {
                 // Without its source, which can be the error of an earlier attempt.
-                return Some(error.to_string());
+                texts.push(error.to_string());
+                break;
             }
-            if is_of_known_client(error) {
-                return Some(Cause::Error(error).to_string());
-            }
-            let error = error.downcast_ref::<io::Error>()?;
-            Some(format!("an I/O error: {}", error.kind()))
-        };
-        let mut chain = successors(Some(error), |&error| error.source()).take(SOURCE_DEPTH_MAX);
-        chain
-            .find_map(describe)
-            .unwrap_or_else(|| "an error whose text only the caller gets".to_owned())
+            texts.extend(text_without_data(error));
+        }
+        if texts.is_empty() {
+            return "an error whose text only the caller gets".to_owned();
+        }
+        texts.dedup();
+        texts.join(": ")
     }
 
     fn describe_wait(&self) -> String {
@@ -119,16 +117,27 @@ impl LastAttempt<'_> {
     }
 }
 
-/// Logs the failure of a call that the layer has forwarded, unless the layer is off.
-#[cold]
-pub(super) fn log_forwarded<S>(layer: &Shared<S>, cause: Cause<'_>) {
-    if layer.call_settings().is_enabled {
-        let last = LastAttempt {
-            number: 1,
-            pushback: Pushback::None,
-            has_timed_out: false,
-            cause,
-        };
-        last.log(layer, Stop::Nested);
+/// Describes one error without its sources. Returns `None` for an unknown error, which can contain
+/// the call's data, such as a row or a key. That includes the source of a known client's error.
+fn text_without_data(error: &(dyn StdError + 'static)) -> Option<String> {
+    if is_of_known_client(error) {
+        return Some(without_secrets(error));
     }
+    match error.downcast_ref::<io::Error>() {
+        Some(error) if error.raw_os_error().is_some() => Some(error.to_string()),
+        Some(error) => Some(format!("an I/O error: {}", error.kind())),
+        None => fixed_text(error).map(str::to_owned),
+    }
+}
+
+/// Logs the failure of a call that only an outer layer can retry.
+#[cold]
+pub(super) fn log_nested<S>(layer: &Shared<S>, cause: Cause<'_>) {
+    let last = LastAttempt {
+        number: 1,
+        pushback: Pushback::None,
+        has_timed_out: false,
+        cause,
+    };
+    last.log(layer, Stop::Nested);
 }

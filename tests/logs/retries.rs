@@ -1,12 +1,14 @@
 //! The lines of a call that ends without a further attempt.
 
+use std::future::pending;
 use std::io;
 
 use mainstay::rate::RateLayer;
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::{FunctionStack, Preset, SendWith as _, Stack};
 use mainstay::{Deadline, Rate};
-use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
+use reqwest::dns::{Name, Resolve, Resolving};
+use tower::{BoxError, Layer as _, Service as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{Web, assert_logged, get, lines, name, request, send, web};
 use crate::support::{Events, MS, SECOND, refusing_address};
@@ -144,4 +146,42 @@ async fn wait_of_an_inner_layer_is_not_blamed_on_the_service() {
         drop(client.clone().oneshot(get()).await);
     }
     assert_logged(&events, "the wait that an inner layer requested");
+}
+
+/// Fails for the host `unknown`, and hangs for any other.
+struct BrokenResolver;
+
+impl Resolve for BrokenResolver {
+    fn resolve(&self, host: Name) -> Resolving {
+        match host.as_str() {
+            "unknown" => Box::pin(async { Err("a secret key".into()) }),
+            _ => Box::pin(pending()),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn error_of_a_client_is_quoted_without_a_foreign_source() {
+    let client = reqwest::Client::builder().no_proxy().timeout(SECOND);
+    let client = client.dns_resolver(BrokenResolver).build().unwrap();
+    for (url, text) in [
+        ("http://unknown", "dns error"),
+        ("http://slow", "operation timed out"),
+    ] {
+        let events = Events::capture();
+        let stack = Stack::client(name()).retry(1).build().unwrap();
+        client.get(url).send_with(&stack).await.unwrap_err();
+        assert_logged(&events, text);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn layer_that_is_enabled_during_a_call_does_not_blame_nested() {
+    let layer = RetryLayer::new(name(), RetryConfig::default().enabled(false)).unwrap();
+    let fails = service_fn(async |()| Err::<(), BoxError>("down".into()));
+    let call = layer.layer(fails).ready().await.unwrap().call(());
+    layer.handle().reconfigure(RetryConfig::default()).unwrap();
+    let events = Events::capture();
+    call.await.unwrap_err();
+    assert_eq!(lines(&events), [""; 0]);
 }
