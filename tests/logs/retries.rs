@@ -85,6 +85,8 @@ async fn failure_inside_another_retry_layer_names_nested() {
         let fails = service_fn(async |()| Err::<(), BoxError>("secret".into()));
         send(layers.layer(fails), [()]).await;
         assert_eq!(lines(&events).concat().contains("`nested` is"), is_on);
+        let message = "a failed call was left to an outer retry layer";
+        assert_eq!(lines(&events).concat().contains(message), is_on);
     }
 }
 
