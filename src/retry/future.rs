@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use pin_project::pin_project;
 use tower::Service;
 
-use crate::classify::Classify;
+use crate::classify::{Classify, Outcome};
 use crate::context::CallContext;
 use crate::error::{Rejection, StackError};
 use crate::layer::DeadlineTimer;
@@ -56,6 +56,7 @@ struct Forwarded<F, S, K> {
     classify: K,
     call_guard: CallGuard<Shared<S>, ServiceRef<Shared<S>>>,
     deadline_timer: DeadlineTimer,
+    /// True if the call is left to an outer layer. False if this layer was off at its start.
     is_nested: bool,
 }
 
@@ -139,9 +140,11 @@ where
                     }
                 };
                 let outcome = this.classify.classify(result.as_ref());
-                let failure = outcome.failure();
-                if let Some(failure) = failure.filter(|it| it.is_transient() && *this.is_nested) {
-                    log_nested(this.call_guard, Cause::of(&result, failure, this.classify));
+                match outcome {
+                    Outcome::Failure(failure) if *this.is_nested && failure.is_transient() => {
+                        log_nested(this.call_guard, Cause::of(&result, failure, this.classify));
+                    }
+                    _ => {}
                 }
                 this.call_guard.end(End::classified(&result, outcome));
                 Poll::Ready(result)
