@@ -117,8 +117,8 @@ impl LastAttempt<'_> {
     }
 }
 
-/// Describes one error without its sources. Returns `None` for an unknown error, which can contain
-/// the call's data, such as a row or a key. That includes the source of a known client's error.
+/// Describes one error without its sources. Returns `None` for an unknown error, even if a known
+/// client wraps it, because its text can contain a row or a key.
 fn text_without_data(error: &(dyn StdError + 'static)) -> Option<String> {
     if is_of_known_client(error) {
         return Some(without_secrets(error));

@@ -4,8 +4,10 @@ use std::fmt;
 
 /// A setting that is out of range: its name, its value and the allowed range.
 ///
-/// Layers return it when they are made or reconfigured. A call never does. If a range in this crate
-/// depends on other settings, the error's text ends with their values. Equality ignores them.
+/// Layers return it when they are made or reconfigured. A call never does.
+///
+/// If the range depends on other settings, an error from this crate ends with the values of those
+/// settings. `==` does not compare those values.
 #[derive(Clone, Eq)]
 pub struct ConfigError {
     /// The kind of the stack's layer that the setting belongs to, or empty.
