@@ -1,20 +1,31 @@
-//! The cause of a failed attempt, in a form that is safe to log.
+//! The cause of a failure, in a form that is safe to log. This file has both rules for quoting an
+//! error:
+//!
+//! - `Display for Cause` quotes every error, without secrets. The text can still contain a row.
+//! - [`Cause::without_data`] quotes only errors whose text cannot contain the user's data.
 
 use std::any::type_name;
 use std::error::Error as StdError;
 use std::fmt;
+use std::io;
+use std::iter::successors;
 use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use tower::BoxError;
 
 use crate::classify::{Classify, Failure};
-use crate::error::StackError;
+use crate::error::{Rejection, SOURCE_DEPTH_MAX, StackError};
+use crate::guess::client_errors::fixed_text;
 
 use super::{Causes, without_secrets};
 
 /// The private type that stands for a function's error in the layers of a `FunctionStack`.
 const FUNCTION_ERROR: &str = "mainstay::stack::function_stack::Failed";
+
+/// The type of `transport::is_of_known_client`. Callers pass that function, because `transport`
+/// uses this module.
+type IsOfKnownClient = fn(&(dyn StdError + 'static)) -> bool;
 
 /// The reason why an attempt failed. It prints on one line, without secrets.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +52,27 @@ impl<'a> Cause<'a> {
         let read = read.or_else(|| error.service_error());
         read.map_or(Self::Unreadable(type_name::<E>()), Self::Error)
     }
+
+    /// Describes the cause, and leaves out each error whose text can contain a row or a key.
+    pub(crate) fn without_data(self, is_of_known_client: IsOfKnownClient) -> String {
+        let Self::Error(error) = self else {
+            return self.to_string();
+        };
+        let mut texts = Vec::new();
+        for error in successors(Some(error), |&error| error.source()).take(SOURCE_DEPTH_MAX) {
+            if error.is::<Rejection>() {
+                // Without its source, which can be the error of an earlier attempt.
+                texts.push(error.to_string());
+                break;
+            }
+            texts.extend(text_without_data(error, is_of_known_client));
+        }
+        if texts.is_empty() {
+            return "an error whose text only the caller gets".to_owned();
+        }
+        texts.dedup();
+        texts.join(": ")
+    }
 }
 
 impl fmt::Display for Cause<'_> {
@@ -54,6 +86,22 @@ impl fmt::Display for Cause<'_> {
             }
             Self::Unreadable(name) => write!(f, "an error of the type {name}"),
         }
+    }
+}
+
+/// Describes one error without its sources. Returns `None` for an unknown error, even if a known
+/// client wraps it, because its text can contain a row or a key.
+fn text_without_data(
+    error: &(dyn StdError + 'static),
+    is_of_known_client: IsOfKnownClient,
+) -> Option<String> {
+    if is_of_known_client(error) {
+        return Some(without_secrets(error));
+    }
+    match error.downcast_ref::<io::Error>() {
+        Some(error) if error.raw_os_error().is_some() => Some(error.to_string()),
+        Some(error) => Some(format!("an I/O error: {}", error.kind())),
+        None => fixed_text(error).map(str::to_owned),
     }
 }
 
