@@ -1,6 +1,7 @@
 //! Requests and responses over HTTP: their bodies, the responses for rejections, and whole stacks.
 
 mod client;
+mod drain;
 mod readers;
 mod replay;
 mod respond;

@@ -11,13 +11,14 @@ use metrics::{
 use metrics_util::registry::{AtomicStorage, Registry};
 
 /// The labels that a series may have besides `layer` and `name`.
-const OWN_LABELS: [&str; 9] = [
+const OWN_LABELS: [&str; 10] = [
     "outcome",
     "kind",
     "limit",
     "action",
     "disposition",
     "reason",
+    "result",
     "end",
     "state",
     "to",

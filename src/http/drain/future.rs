@@ -1,0 +1,130 @@
+//! The response future of the layer that drains request bodies.
+
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use http::header::CONNECTION;
+use http::{HeaderValue, Response, StatusCode, Version};
+use http_body::Body;
+use pin_project::pin_project;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use crate::time::{self, Timer};
+
+use super::LAYER;
+use super::body::LongRest;
+
+/// The longest delay of a response. A stalled drain ends after the same time.
+const DELAY_MAX: Duration = Duration::from_millis(500);
+
+/// The response future of a [`DrainBody`](super::DrainBody).
+///
+/// # Cancel safety
+/// Dropping it at any time drops the inner future, or its response. A drain goes on.
+#[pin_project]
+pub struct DrainBodyFuture<F, R> {
+    #[pin]
+    stage: Stage<F, R>,
+    version: Version,
+    /// `None` if the body needs no drain, or is short.
+    long_rest: Option<oneshot::Receiver<LongRest>>,
+}
+
+#[pin_project(project = StageProjection)]
+enum Stage<F, R> {
+    Called(#[pin] F),
+    Delayed {
+        response: Option<Response<R>>,
+        drain: JoinHandle<()>,
+        #[pin]
+        timer: Timer,
+    },
+    Ended,
+}
+
+impl<F, R> DrainBodyFuture<F, R> {
+    pub(super) const fn new(
+        inner: F,
+        version: Version,
+        long_rest: Option<oneshot::Receiver<LongRest>>,
+    ) -> Self {
+        Self {
+            stage: Stage::Called(inner),
+            version,
+            long_rest,
+        }
+    }
+}
+
+impl<F, R, E> Future for DrainBodyFuture<F, R>
+where
+    F: Future<Output = Result<Response<R>, E>>,
+    R: Body,
+{
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let mut this = self.project();
+        if let StageProjection::Called(inner) = this.stage.as_mut().project() {
+            let result = ready!(inner.poll(cx));
+            // The inner future may still own the body, so it is dropped before the report is read.
+            this.stage.set(Stage::Ended);
+            let report = this.long_rest.as_mut().map(oneshot::Receiver::try_recv);
+            let Some(Ok(LongRest { drain })) = report else {
+                return Poll::Ready(result);
+            };
+            let mut response = result?;
+            announce_close(&mut response);
+            let Some(drain) = drain.filter(|_| ends_by_close(*this.version, &response)) else {
+                return Poll::Ready(Ok(response));
+            };
+            this.stage.set(Stage::Delayed {
+                response: Some(response),
+                drain,
+                timer: Timer::armed(LAYER, time::after(time::now(), DELAY_MAX)),
+            });
+        }
+        let StageProjection::Delayed {
+            response,
+            drain,
+            timer,
+        } = this.stage.project()
+        else {
+            unreachable!("a future is not polled after completion")
+        };
+        if Pin::new(drain).poll(cx).is_pending() {
+            ready!(timer.poll_fired(cx));
+        }
+        let Some(response) = response.take() else {
+            unreachable!("a future is not polled after completion")
+        };
+        Poll::Ready(Ok(response))
+    }
+}
+
+/// Manual impl, because the content of a response must not appear in logs.
+impl<F, R> fmt::Debug for DrainBodyFuture<F, R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DrainBodyFuture").finish_non_exhaustive()
+    }
+}
+
+fn announce_close<R>(response: &mut Response<R>) {
+    // An upgrade needs its own `Connection` header.
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        let close = HeaderValue::from_static("close");
+        // `insert` would panic if the map of headers is full.
+        drop(response.headers_mut().try_insert(CONNECTION, close));
+    }
+}
+
+/// Returns true if only the close of the connection marks the end of the response.
+///
+/// Such a response should follow the drain. hyper closes only after the drain, but nginx stops
+/// sending when it has the headers, so the drain would stall.
+fn ends_by_close(version: Version, response: &Response<impl Body>) -> bool {
+    version == Version::HTTP_10 && response.body().size_hint().exact().is_none()
+}

@@ -1,0 +1,129 @@
+//! The task that drains one body, and its limits.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Buf;
+use http_body::Body;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use crate::telemetry::{Counter, Labels};
+
+use super::LAYER;
+
+/// Limits the work that one rejected request can cause. It is 16 times nginx's default limit of a
+/// request body.
+const BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Limits how long a slow upload keeps its connection open.
+const TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The longest wait for data, so that a stalled upload releases its connection before `TIME_MAX`.
+const IDLE_MAX: Duration = Duration::from_millis(500);
+
+/// nginx reads the response only when its write blocks or ends. Without a pause between the last
+/// read and the close, 12 of 15 uploads of 40 MB got a 502.
+const PAUSE_AFTER_BYTES_MAX: Duration = Duration::from_millis(500);
+
+/// The limit and the counters that the services of one layer share.
+#[derive(Debug)]
+pub(super) struct Drains {
+    permits: Arc<Semaphore>,
+    drained: Counter,
+    cut: Counter,
+    skipped: Counter,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum DrainEnd {
+    Drained,
+    Cut,
+}
+
+impl Drains {
+    pub(super) fn new(concurrency: usize) -> Self {
+        let labels = Labels::new(LAYER, "http".into());
+        let counter = |result| {
+            labels.counter_by(
+                "mainstay_drain_bodies_total",
+                "Request bodies that were dropped unread.",
+                &[("result", result)],
+            )
+        };
+        Self {
+            permits: permits(concurrency),
+            drained: counter("drained"),
+            cut: counter("cut"),
+            skipped: counter("skipped"),
+        }
+    }
+
+    pub(super) fn with_concurrency(&self, concurrency: usize) -> Self {
+        Self {
+            permits: permits(concurrency),
+            drained: self.drained.clone(),
+            cut: self.cut.clone(),
+            skipped: self.skipped.clone(),
+        }
+    }
+
+    /// Spawns the task that drains `body`. Skips the body if there is no permit or no runtime.
+    pub(super) fn start(
+        self: Arc<Self>,
+        body: impl Body + Unpin + Send + 'static,
+    ) -> Option<JoinHandle<()>> {
+        let permit = Arc::clone(&self.permits).try_acquire_owned();
+        let (Ok(permit), Ok(runtime)) = (permit, Handle::try_current()) else {
+            self.count_skipped();
+            return None;
+        };
+        Some(runtime.spawn(async move {
+            // A timer panics on a runtime without timers. That must happen in this task, and not
+            // in the drop of the body.
+            let end = timeout(TIME_MAX, discard(body)).await;
+            drop(permit);
+            match end.unwrap_or(DrainEnd::Cut) {
+                DrainEnd::Drained => self.drained.increment(1),
+                DrainEnd::Cut => self.cut.increment(1),
+            }
+        }))
+    }
+
+    pub(super) fn count_skipped(&self) {
+        self.skipped.increment(1);
+    }
+}
+
+fn permits(concurrency: usize) -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(concurrency.min(Semaphore::MAX_PERMITS)))
+}
+
+async fn discard(mut body: impl Body + Unpin) -> DrainEnd {
+    let mut bytes = 0_usize;
+    while !body.is_end_stream() {
+        if bytes >= BYTES_MAX {
+            sleep(PAUSE_AFTER_BYTES_MAX).await;
+            return DrainEnd::Cut;
+        }
+        let next = poll_fn(|cx| poll_frame_size(&mut body, cx));
+        match timeout(IDLE_MAX, next).await {
+            // An empty frame counts too, so that the loop always ends.
+            Ok(Some(size)) => bytes = bytes.saturating_add(size.max(1)),
+            Ok(None) => break,
+            Err(_elapsed) => return DrainEnd::Cut,
+        }
+    }
+    DrainEnd::Drained
+}
+
+/// Discards the next frame, and returns its size. Returns `None` if the body has ended or failed.
+fn poll_frame_size(body: &mut (impl Body + Unpin), cx: &mut Context<'_>) -> Poll<Option<usize>> {
+    let frame = ready!(Pin::new(body).poll_frame(cx)).and_then(Result::ok);
+    Poll::Ready(frame.map(|frame| frame.data_ref().map_or(0, Buf::remaining)))
+}
