@@ -9,7 +9,9 @@
 //!   leaves the process, over HTTP, gRPC or any other [`Carrier`](crate::context::Carrier).
 //!
 //! A request that crosses five services then keeps one trace id, and each call and each retry has
-//! its own span id. The layers read and write W3C Trace Context level 2 strictly.
+//! its own span id. The layers read and write W3C Trace Context level 2 strictly. They pass on a
+//! caller's random flag, but do not set it on a new trace, because older tracers discard such a
+//! header.
 //!
 //! **These layers record no spans.** They carry the ids by which you find the logs and spans of
 //! several services together. For spans, see [below](#with-opentelemetry). **Do not** use them
@@ -91,7 +93,8 @@
 //!
 //! If this layer starts the trace, it attaches the new context to the request, and sends that
 //! context itself instead of a child. Each attempt of an outer retry layer would then start its own
-//! trace. So if there is no server layer, start the trace around the whole operation:
+//! trace. So if there is no server layer, start the trace around the whole operation. With
+//! OpenTelemetry, [use a span instead](crate::guide::tracing#background-jobs).
 //!
 //! ```
 //! use mainstay::Rng;

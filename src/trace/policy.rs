@@ -63,6 +63,15 @@ pub(super) fn receive<M: Sampler>(
     new(restarted, Origin::Restarted)
 }
 
+/// Returns the B3 context in place of a missing or invalid `traceparent`. If B3 has no ids either,
+/// an invalid `traceparent` remains the reason for the new trace.
+pub(super) fn fall_back(traceparent: ParentFound, mut b3: Extracted) -> Extracted {
+    if b3.parent == ParentFound::Missing {
+        b3.parent = traceparent;
+    }
+    b3
+}
+
 /// Returns the origin of a received context; `None` if the peer sent none.
 pub(super) const fn origin(extracted: &Extracted) -> Option<Origin> {
     match extracted.parent {

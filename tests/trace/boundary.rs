@@ -26,7 +26,7 @@ async fn restart_replaces_the_whole_context() {
     let seen = through(&layer, incoming).await;
     assert_ne!(seen.sent().trace_id(), parent().trace_id());
     assert_ne!(seen.sent().span_id(), parent().span_id());
-    assert_eq!(seen.sent().flags().bits(), 0b11);
+    assert_eq!(seen.sent().flags().bits(), 0b01);
     assert!(seen.all("tracestate").is_empty() && seen.all("baggage").is_empty());
     assert!(seen.baggage.is_empty());
     assert_eq!(seen.attached, Some(seen.sent()));

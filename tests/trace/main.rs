@@ -5,6 +5,7 @@ mod client;
 mod fixtures;
 mod off;
 mod page;
+mod random_flag;
 mod sampling;
 mod scope;
 mod server;

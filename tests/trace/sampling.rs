@@ -194,7 +194,7 @@ async fn malformed_b3_is_removed_and_starts_a_trace() {
         vec![("b3", "1"), ("b3", "1")],
         vec![(TRACE_ID, TRACE)],
         vec![(SPAN_ID, span)],
-        vec![(TRACE_ID, TRACE), (SPAN_ID, span), (SPAN_ID, span)],
+        vec![(TRACE_ID, TRACE), (SPAN_ID, "x"), (SPAN_ID, span)],
         vec![(TRACE_ID, TRACE), (SPAN_ID, span), ("x-b3-sampled", "yes")],
     ] {
         let mut incoming = Request::default();
@@ -205,6 +205,30 @@ async fn malformed_b3_is_removed_and_starts_a_trace() {
         assert_ne!(seen.sent().trace_id().to_string(), TRACE, "{headers:?}");
         assert!(seen.sent().flags().is_sampled(), "{headers:?}");
         assert_eq!(seen.headers.len(), 1, "{headers:?}");
+    }
+}
+
+#[tokio::test]
+async fn first_value_of_a_repeated_b3_header_counts() {
+    let first = [
+        (TRACE_ID, TRACE),
+        (SPAN_ID, "b7ad6b7169203331"),
+        ("x-b3-sampled", "0"),
+        ("x-b3-flags", "0"),
+    ];
+    for (name, second) in [
+        (TRACE_ID, "4bf92f3577b34da6a3ce929d0e0e4736"),
+        (TRACE_ID, "not valid"),
+        (SPAN_ID, "00f067aa0ba902b7"),
+        ("x-b3-sampled", "0"),
+        ("x-b3-sampled", "1"),
+        ("x-b3-flags", "1"),
+    ] {
+        let mut incoming = request(first);
+        incoming.headers_mut().append(name, second.parse().unwrap());
+        let seen = through(&mesh(), incoming).await;
+        let unsampled = PARENT.replace("-01", "-00");
+        assert_eq!(seen.all("traceparent"), [unsampled], "{name}: {second}");
     }
 }
 

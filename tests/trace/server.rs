@@ -60,7 +60,7 @@ async fn invalid_parent_starts_a_trace_without_state() {
         }
         let seen = through(&TraceServerLayer::new("api"), incoming).await;
         assert_ne!(seen.sent().trace_id().to_string(), TRACE, "{headers:?}");
-        assert_eq!(seen.sent().flags().bits(), 0b11, "{headers:?}");
+        assert_eq!(seen.sent().flags().bits(), 0b01, "{headers:?}");
         assert!(seen.all("tracestate").is_empty(), "{headers:?}");
         assert_eq!(seen.attached, Some(seen.sent()));
         assert_eq!(seen.current, seen.attached);
@@ -110,7 +110,7 @@ async fn sampler_decides_only_for_new_traces() {
     let seen = through(&all, request([("traceparent", &unsampled)])).await;
     assert!(!seen.sent().flags().is_sampled());
     let seen = through(&all, Request::default()).await;
-    assert!(seen.sent().flags().is_sampled() && seen.sent().flags().is_random());
+    assert_eq!(seen.sent().flags().bits(), 0b01);
 
     let none = TraceServerLayer::new("api").sampler(ByRatio::new(mainstay::Ratio::ZERO));
     let seen = through(&none, request([("traceparent", PARENT)])).await;

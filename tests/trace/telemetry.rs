@@ -246,6 +246,29 @@ async fn each_call_is_counted_once_by_context_origin() {
 }
 
 #[tokio::test]
+async fn bad_traceparent_is_malformed_unless_b3_has_the_ids() {
+    let mesh = || TraceServerLayer::new("n").b3(true);
+    let bad = ("traceparent", "x");
+    let valid = ("traceparent", PARENT);
+    let ids = ("b3", "0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331");
+    for (incoming, origin) in [
+        (request([bad]), "malformed"),
+        (request([valid, valid]), "malformed"),
+        (request([bad, ("b3", "0")]), "malformed"),
+        (request([bad, ("b3", "x")]), "malformed"),
+        (request([bad, ids]), "continued"),
+        (request([("b3", "0")]), "minted"),
+        (request([]), "minted"),
+    ] {
+        let headers = incoming.headers().clone();
+        let expected = format!("trace_server {origin} 1");
+        assert_eq!(counted(mesh, incoming).await, [expected], "{headers:?}");
+    }
+    let seen = through(&mesh(), request([bad, ("b3", "0")])).await;
+    assert!(!seen.sent().flags().is_sampled());
+}
+
+#[tokio::test]
 async fn peer_values_are_never_labels() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();

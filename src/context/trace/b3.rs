@@ -45,6 +45,11 @@ fn only_value<C: Carrier>(carrier: &C, field: Field) -> Result<Option<&[u8]>, Ma
     }
 }
 
+/// Returns the first value of a field. B3 defines that rule for its multiple headers.
+fn first_value<C: Carrier>(carrier: &C, field: Field) -> Option<&[u8]> {
+    carrier.get_all(field).next().map(trim)
+}
+
 /// Parses `{trace id}-{span id}`, optionally followed by `-{decision}` and `-{parent span id}`, or
 /// a decision alone.
 fn parse_single_header(value: &[u8]) -> Result<Extracted, Malformed> {
@@ -64,15 +69,15 @@ fn parse_single_header(value: &[u8]) -> Result<Extracted, Malformed> {
 }
 
 fn read_multiple_headers<C: Carrier>(carrier: &C) -> Result<Extracted, Malformed> {
-    let sampled = match (only_value(carrier, FLAGS)?, only_value(carrier, SAMPLED)?) {
+    let sampled = match (first_value(carrier, FLAGS), first_value(carrier, SAMPLED)) {
         // Debug implies sampled.
         (Some(b"1"), _) => Some(true),
         (_, Some(value)) => Some(parse_sampling_decision(value)?),
         (_, None) => None,
     };
     match (
-        only_value(carrier, TRACE_ID)?,
-        only_value(carrier, SPAN_ID)?,
+        first_value(carrier, TRACE_ID),
+        first_value(carrier, SPAN_ID),
     ) {
         (Some(trace), Some(span)) => with_ids(trace, span, sampled),
         (None, None) => Ok(sampled.map_or(Extracted::none(ParentFound::Missing), without_ids)),

@@ -98,14 +98,14 @@ fn e3_flags_change_independently() {
 }
 
 #[test]
-fn e4_random_flag_is_copied_and_set_in_a_root() {
+fn e4_random_flag_is_copied_but_not_set_in_a_root() {
     let rng = Rng::thread();
     for (flags, random) in [("00", false), ("01", false), ("02", true), ("03", true)] {
         let caller = context(flags);
         assert_eq!(caller.flags().is_random(), random, "{flags}");
         assert_eq!(caller.child(&rng).flags(), caller.flags(), "{flags}");
     }
-    assert!(TraceContext::root(&rng).flags().is_random());
+    assert!(!TraceContext::root(&rng).flags().is_random());
     // The 7 right-most bytes of a root's trace id are random: over many roots, each bit is both 0
     // and 1.
     let (mut ones, mut zeros) = (0_u128, 0_u128);

@@ -21,7 +21,9 @@ use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt as _, service_fn};
 use tracing::subscriber::DefaultGuard;
 use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::Identity;
 use tracing_subscriber::prelude::*;
+use tracing_subscriber::{Layer, Registry};
 
 pub(crate) const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 pub(crate) const CALLER_SPAN: &str = "b7ad6b7169203331";
@@ -51,6 +53,15 @@ impl Spans {
 
     /// `sampler` decides for new traces, and `filter` selects the spans that OpenTelemetry sees.
     pub(crate) fn with(sampler: Sampler, filter: &str) -> Self {
+        Self::beside(Identity::new(), sampler, filter)
+    }
+
+    /// Like [`with`](Self::with), in a subscriber that also has the layer `other`.
+    pub(crate) fn beside(
+        other: impl Layer<Registry> + Send + Sync,
+        sampler: Sampler,
+        filter: &str,
+    ) -> Self {
         let exporter = Exporter::default();
         let provider = SdkTracerProvider::builder()
             .with_sampler(Sampler::ParentBased(Box::new(sampler)))
@@ -58,9 +69,10 @@ impl Spans {
             .build();
         let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("test"));
         let layer = layer.with_filter(filter.parse::<Targets>().unwrap());
+        let subscriber = tracing_subscriber::registry().with(other).with(layer);
         Self {
             exporter,
-            _subscriber: tracing_subscriber::registry().with(layer).set_default(),
+            _subscriber: subscriber.set_default(),
         }
     }
 

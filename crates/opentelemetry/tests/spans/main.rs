@@ -4,5 +4,7 @@ mod client;
 mod fixtures;
 mod grpc;
 mod keyed;
+mod outer_span;
+mod sampling;
 mod server;
 mod tasks;
