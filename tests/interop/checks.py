@@ -315,6 +315,15 @@ def our_service_does_not_change_the_number_of_spans(p: Peers) -> Result:
     return (without, behind) == (5, 5), f"{without} spans without our service, {behind} with it"
 
 
+@check
+def opentelemetry_0_31_continues_a_new_trace(p: Peers) -> Result:
+    url = f"http://{p.ours.web}/older-tracer"
+    (new,) = with_our_client(p, url)["results"]
+    # This tracer discards the random flag of a caller, which our service must pass on.
+    (random,) = with_our_client(p, url, fields={"traceparent": f"00-{'a1' * 16}-{'b2' * 8}-03"})["results"]
+    return (new, random) == ("200", "400"), f"{new} for a new trace, {random} for the flags 03"
+
+
 def main() -> None:
     _, program = sys.argv
     # requests and grpcio would send even loopback calls to the proxy of `http_proxy`.

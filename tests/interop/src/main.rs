@@ -7,6 +7,7 @@
 
 mod calls;
 mod deployment;
+mod older_tracer;
 mod proxy;
 mod rpc;
 #[expect(dead_code, reason = "no call here has a stream of replies")]

@@ -19,11 +19,14 @@ use mainstay::trace::TraceServerLayer;
 use tokio::net::TcpListener;
 use tower::{BoxError, ServiceBuilder};
 
-use crate::calls;
 use crate::work::{Done, Work};
+use crate::{calls, older_tracer};
 
 pub(crate) async fn serve() -> Result<SocketAddr, BoxError> {
-    let router = protected()?.merge(circuit()?).merge(client());
+    let router = protected()?
+        .merge(circuit()?)
+        .merge(client())
+        .route("/older-tracer", any(older_tracer::continue_trace));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
     tokio::spawn(async move { axum::serve(listener, router).await });
