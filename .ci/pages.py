@@ -38,6 +38,8 @@ SECTIONS = [
     f"{FIRST_STEPS}#With messages",
     f"{FIRST_STEPS}#A leader lock",
     f"{FIRST_STEPS}#When the lock is lost",
+    "docs/databases.md#With sqlx",
+    "docs/databases.md#With deadpool-postgres",
     "docs/tracing.md#With tonic",
 ]
 TOKIO_FEATURE = re.compile(r"tokio's\s+feature\s+`([\w-]+)`")

@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 use tower::{ServiceBuilder, ServiceExt};
 
 /// Fails for the first 12 seconds.
-async fn query(second: u64) -> io::Result<()> {
+async fn fetch_stock(second: u64) -> io::Result<()> {
     if second < 12 {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
@@ -43,7 +43,7 @@ async fn main() -> Result<(), ConfigError> {
     let stock = ServiceBuilder::new()
         .layer(breaker)
         .layer(mainstay::error::layer())
-        .service_fn(query);
+        .service_fn(fetch_stock);
 
     let start = Instant::now();
     for _ in 0..10 {

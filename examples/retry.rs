@@ -18,20 +18,21 @@ use mainstay::{ConfigError, Error};
 use tower::{ServiceBuilder, ServiceExt};
 
 #[derive(Debug)]
-enum DbError {
+enum StockError {
     Busy,
     NotFound,
 }
 
-/// Fails the first two queries, and has only item 7.
-async fn query(item: u32) -> Result<&'static str, DbError> {
-    static QUERIES: AtomicU32 = AtomicU32::new(0);
-    let result = if QUERIES.fetch_add(1, Ordering::Relaxed) < 2 {
-        Err(DbError::Busy)
+/// Stands in for another service, which is busy for two requests and has only item 7.
+/// A database needs other settings: see `docs/databases.md`.
+async fn fetch_stock(item: u32) -> Result<&'static str, StockError> {
+    static REQUESTS: AtomicU32 = AtomicU32::new(0);
+    let result = if REQUESTS.fetch_add(1, Ordering::Relaxed) < 2 {
+        Err(StockError::Busy)
     } else if item == 7 {
         Ok("in stock")
     } else {
-        Err(DbError::NotFound)
+        Err(StockError::NotFound)
     };
     println!("  an attempt returns {result:?}");
     result
@@ -43,18 +44,18 @@ async fn main() -> Result<(), ConfigError> {
     let config = RetryConfig::from(4)
         .base_delay(Duration::from_millis(100))
         .max_delay(Duration::from_secs(2));
-    let is_busy = |error: &DbError| matches!(error, DbError::Busy);
+    let is_busy = |error: &StockError| matches!(error, StockError::Busy);
     let stock = ServiceBuilder::new()
         // The request must be safe to run twice.
         .layer(RetryLayer::new("stock", config)?.retry_if(is_busy))
         .layer(mainstay::error::layer())
-        .service_fn(query);
+        .service_fn(fetch_stock);
 
     for item in [7, 8] {
         match stock.clone().oneshot(item).await {
             Ok(response) => println!("item {item}: {response}"),
-            Err(Error::Inner(DbError::Busy)) => println!("item {item}: still busy"),
-            Err(Error::Inner(DbError::NotFound)) => println!("item {item}: not found"),
+            Err(Error::Inner(StockError::Busy)) => println!("item {item}: still busy"),
+            Err(Error::Inner(StockError::NotFound)) => println!("item {item}: not found"),
             Err(other) => println!("item {item}: {other:?}"),
         }
     }

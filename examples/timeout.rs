@@ -14,7 +14,7 @@ use mainstay::{Error, Kind};
 use tower::{BoxError, ServiceBuilder, ServiceExt};
 
 /// Hangs for item 2.
-async fn query(item: u32) -> io::Result<&'static str> {
+async fn fetch_stock(item: u32) -> io::Result<&'static str> {
     if item == 2 {
         std::future::pending::<()>().await;
     }
@@ -28,7 +28,7 @@ async fn main() -> Result<(), BoxError> {
         .layer(TimeoutLayer::new("stock", limit)?)
         // `Error<io::Error>` can also hold the timeout.
         .layer(mainstay::error::layer())
-        .service_fn(query);
+        .service_fn(fetch_stock);
 
     for item in 1..=3 {
         match stock.clone().oneshot(item).await {

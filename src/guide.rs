@@ -21,6 +21,7 @@
     doc = "[caching.md]: crate::guide::caching",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[coordination.md]: crate::guide::coordination",
+    doc = "[databases.md]: crate::guide::databases",
     doc = "[decisions/README.md]: crate::guide::elsewhere#docs-decisions-readme-md",
     doc = "[degradation.md]: crate::guide::degradation",
     doc = "[errors.md]: crate::guide::errors",
@@ -153,6 +154,7 @@
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
+    doc = "[databases.md]: crate::guide::databases",
     doc = "[errors.md]: crate::guide::errors",
     doc = "[errors.md#a-stack-inside-another-stack]: crate::guide::errors#a-stack-inside-another-stack",
     doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
@@ -272,6 +274,7 @@ pub mod benchmarks {}
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#the-order]: crate::guide::clients#the-order",
+    doc = "[databases.md]: crate::guide::databases",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
     doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
@@ -431,6 +434,7 @@ pub mod changelog {}
     doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[caching.md]: crate::guide::caching",
+    doc = "[databases.md]: crate::guide::databases",
     doc = "[degradation.md]: crate::guide::degradation",
     doc = "[errors.md]: crate::guide::errors",
     doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
@@ -553,6 +557,21 @@ pub mod clients {}
 #[cfg_attr(doc, doc = include_str!("../docs/coordination.md"))]
 pub mod coordination {}
 
+// The package `stores/examples` runs the code of this page.
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[measurements/databases.md]: crate::guide::elsewhere#docs-measurements-databases-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/operations.md#sqlx-08]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/operations/index.html#sqlx-08"
+    ),
+    doc = "[postgres/operations.md#sqlx-08]: crate::guide::elsewhere#stores-postgres-docs-operations-md",
+    doc = ""
+)]
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/databases.md"))]
+pub mod databases {}
+
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
@@ -663,6 +682,7 @@ pub mod features {}
     doc = "[coordination.md#how-do-i]: crate::guide::coordination#how-do-i",
     doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
+    doc = "[databases.md]: crate::guide::databases",
     doc = "[docs/README.md#companion-crates]: crate::guide#companion-crates",
     doc = "[errors.md#why-did-it-fail]: crate::guide::errors#why-did-it-fail",
     doc = "[examples/quorum.rs]: crate::guide::elsewhere#examples-quorum-rs",
@@ -695,6 +715,7 @@ pub mod features {}
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
     doc = "[servers.md]: crate::guide::servers",
+    doc = "[servers.md#behind-nginx]: crate::guide::servers#behind-nginx",
     doc = "[servers.md#idempotency-keys]: crate::guide::servers#idempotency-keys",
     doc = "[servers.md#limits-of-idempotency-keys]: crate::guide::servers#limits-of-idempotency-keys",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
@@ -704,6 +725,7 @@ pub mod features {}
     doc = "[status.md#which-checks-are-essential]: crate::guide::status#which-checks-are-essential",
     doc = "[status.md#your-own-shutdown]: crate::guide::status#your-own-shutdown",
     doc = "[tracing.md]: crate::guide::tracing",
+    doc = "[tracing.md#background-jobs]: crate::guide::tracing#background-jobs",
     doc = "[tracing.md#messages-without-http]: crate::guide::tracing#messages-without-http",
     doc = "[tracing.md#with-tonic]: crate::guide::tracing#with-tonic",
     doc = ""
@@ -925,6 +947,7 @@ pub mod limits {}
     doc = "[breaker.md#the-textbook-breaker]: crate::guide::breaker#the-textbook-breaker",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
+    doc = "[databases.md]: crate::guide::databases",
     doc = "[errors.md]: crate::guide::errors",
     doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
     doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
@@ -1057,6 +1080,7 @@ pub mod releasing {}
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
+    doc = "[databases.md]: crate::guide::databases",
     doc = "[errors.md#why-did-it-fail]: crate::guide::errors#why-did-it-fail",
     doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
@@ -1185,6 +1209,11 @@ pub mod security {}
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
     cfg_attr(
         not(feature = "http"),
+        doc = "[mainstay::http::DrainBodyLayer]: crate::guide::features"
+    ),
+    doc = "[mainstay::http::DrainBodyLayer]: crate::http::DrainBodyLayer",
+    cfg_attr(
+        not(feature = "http"),
         doc = "[mainstay::http::RespondLayer]: crate::guide::features"
     ),
     doc = "[mainstay::http::RespondLayer]: crate::http::RespondLayer",
@@ -1266,6 +1295,7 @@ pub mod testing {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
+    doc = "[databases.md]: crate::guide::databases",
     doc = "[errors.md#has-the-request-run]: crate::guide::errors#has-the-request-run",
     doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
     doc = "[idempotency.md]: crate::guide::idempotency",
