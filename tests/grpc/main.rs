@@ -9,6 +9,7 @@ mod error_pages;
 mod fixtures;
 mod margin;
 mod max_time;
+mod paused_server;
 mod rejections;
 mod resets;
 mod retry;
@@ -19,6 +20,7 @@ mod statuses;
 mod streams;
 #[path = "../support/mod.rs"]
 pub mod support;
+mod telemetry_receiver;
 mod time_left;
 #[path = "../tonic_fixtures/mod.rs"]
 mod tonic_fixtures;

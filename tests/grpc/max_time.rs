@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::deadline::{DeadlineClientConfig, DeadlineClientLayer, DeadlineLayer};
 use mainstay::grpc::{self, IdempotentMethods};
@@ -257,4 +258,59 @@ async fn deadline_or_retry_timeouts_ends_a_hung_read_at_max() {
         rejection(&client, READ).await;
         assert!(start.elapsed() <= MAX, "{:?}", start.elapsed());
     }
+}
+
+/// Makes 125 reads a second of 100 ms, of which one in ten hangs. Returns the number of healthy
+/// reads that the bulkhead rejects.
+async fn rejected_healthy_reads(permits: u32, retry: RetryConfig) -> usize {
+    const HUNG_READ: &str = "/kit.Kit/Hang";
+    let kit = Kit::new(|method, _| async move {
+        sleep(if method == "Hang" { HANG.0 } else { 100 * MS }).await;
+        Ok(one("done"))
+    });
+    let (channel, incoming) = connection();
+    let router = Server::builder().add_service(kit);
+    tokio::spawn(router.serve_with_incoming(incoming));
+    let stack = Stack::tonic_client("kit", IdempotentMethods::new([READ, HUNG_READ]).unwrap())
+        .retry(retry)
+        .bulkhead(permits)
+        .send_deadline(config(MAX));
+    let client = stack.build().unwrap().boxed(channel);
+
+    let mut healthy = Vec::new();
+    for number in 0..250 {
+        let path = if number % 10 == 0 { HUNG_READ } else { READ };
+        let client = client.clone();
+        let read = tokio::spawn(async move { call(&client, path).await });
+        if path == READ {
+            healthy.push(read);
+        }
+        sleep(8 * MS).await;
+    }
+    let results = join_all(healthy).await;
+    let failures: Vec<Status> = results
+        .into_iter()
+        .filter_map(|it| it.unwrap().err())
+        .collect();
+    for status in &failures {
+        let kind = grpc::rejection(status).map(Rejection::kind);
+        assert_eq!(kind, Some(Kind::BulkheadFull), "{status}");
+    }
+    failures.len()
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_of_hung_reads_fill_a_tight_bulkhead() {
+    assert_ne!(rejected_healthy_reads(16, RetryConfig::default()).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn more_permits_spare_the_healthy_reads() {
+    assert_eq!(rejected_healthy_reads(24, RetryConfig::default()).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn turning_off_retry_timeouts_spares_the_healthy_reads() {
+    let once = RetryConfig::default().retry_timeouts(false);
+    assert_eq!(rejected_healthy_reads(16, once).await, 0);
 }
