@@ -1,6 +1,7 @@
 //! Health checks, the status page and the shutdown, over a real loopback server.
 
 mod checks;
+mod draining_leader;
 mod dry_run;
 mod growth;
 mod layers;
