@@ -268,10 +268,14 @@
 //! | `mainstay_call_duration_seconds` | histogram, only if the layer's [name](crate::Name::timed) is `timed()`: duration of calls that were not cancelled, including their wait |
 //! | `mainstay_bulkhead_in_flight` | gauge: calls that hold a permit, except those that still count as waiting |
 //! | `mainstay_bulkhead_limit` | gauge: the adaptive limit, or 0 if the limit is fixed |
-//! | `mainstay_bulkhead_permits` | gauge: the limit, fixed or adaptive, also while the layer is off. A layer that you create with `new` exports it only as a stack's `.part(..)`. Divide the calls in flight by it for the saturation. Layers of one name or family add up, so the ratio hides a single full host |
+//! | `mainstay_bulkhead_permits` | gauge: the limit, fixed or adaptive, also while the layer is off. Divide the calls in flight by it for the saturation |
 //! | `mainstay_bulkhead_shed_total` | rejections before a permit was asked for, by `reason`: `lag`, `priority` or `key`; it appears with the first of them |
 //! | `mainstay_bulkhead_waiting` | gauge: calls in the queue, and calls that were granted a permit but have not been polled since |
 //! | `mainstay_bulkhead_wait_seconds` | histogram: time in the queue until a permit or a rejection; only for calls that were queued |
+//!
+//! **The permits of all bulkheads with one name or family add up, including idle ones.** A builder
+//! that you keep counts, and so does the overflow stack of a `PerKeyLayer`. So the saturation can
+//! stay below 100 % while a bulkhead is full, as for a single slow host.
 //!
 //! # Anti-patterns
 //! - **One bulkhead around two dependencies:** the slow one takes the permits of the other.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use mainstay::bulkhead::BulkheadLayer;
+use mainstay::stack::{PerKeyLayer, Stack};
 use mainstay::{Deadline, Name};
 use tokio::time::{Instant, advance};
 use tower::{Layer, Service};
@@ -54,6 +55,7 @@ async fn running_waiting_and_rejected_calls_are_counted() {
     assert!(is_pending(&mut running) && is_pending(&mut waits) && is_pending(&mut late));
     recorded.assert_shows(&[
         ("bulkhead_in_flight", 1.0),
+        ("bulkhead_permits", 1.0),
         ("bulkhead_waiting", 2.0),
         ("calls_total rejected", 1.0),
         ("rejections_total bulkhead_full", 1.0),
@@ -65,6 +67,7 @@ async fn running_waiting_and_rejected_calls_are_counted() {
     assert!(is_pending(&mut waits));
     recorded.assert_shows(&[
         ("bulkhead_in_flight", 1.0),
+        ("bulkhead_permits", 1.0),
         ("bulkhead_wait_seconds", 0.25),
         ("bulkhead_waiting", 1.0),
         ("calls_total ok", 1.0),
@@ -77,6 +80,7 @@ async fn running_waiting_and_rejected_calls_are_counted() {
     failure.send(Err("no".into())).unwrap();
     assert!(poll(&mut waits).is_ready());
     recorded.assert_shows(&[
+        ("bulkhead_permits", 1.0),
         ("bulkhead_wait_seconds", 1.25),
         ("calls_total error", 1.0),
         ("calls_total ok", 1.0),
@@ -100,11 +104,12 @@ async fn dropped_and_panicked_calls_count_as_cancelled_once() {
     drop(waits);
     drop(panics);
     drop((granted, unpolled, polled));
-    recorded.assert_shows(&[("calls_total cancelled", 6.0)]);
+    recorded.assert_shows(&[("bulkhead_permits", 2.0), ("calls_total cancelled", 6.0)]);
 
     let bulkhead = &mut recorded.bulkhead;
     drop(bulkhead.call_by(Deadline::at(Instant::now())).await);
     recorded.assert_shows(&[
+        ("bulkhead_permits", 2.0),
         ("calls_total cancelled", 6.0),
         ("calls_total rejected", 1.0),
         ("rejections_total deadline_exceeded", 1.0),
@@ -118,13 +123,13 @@ async fn readiness_failure_always_counts_as_an_error() {
     let failures = Arc::clone(&inner.failures);
     let mut service = recorded.layer.layer(inner);
     service.call(()).await.unwrap_err();
-    recorded.assert_shows(&[("calls_total error", 1.0)]);
+    recorded.assert_shows(&[("bulkhead_permits", 1.0), ("calls_total error", 1.0)]);
 
     let (admitted, queued) = (service.call(()), service.call(()));
     failures.store(2, Ordering::Relaxed);
     admitted.await.unwrap_err();
     queued.await.unwrap_err();
-    recorded.assert_shows(&[("calls_total error", 3.0)]);
+    recorded.assert_shows(&[("bulkhead_permits", 1.0), ("calls_total error", 3.0)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -142,4 +147,27 @@ async fn timed_layer_records_durations_including_the_wait() {
     assert!(poll(&mut waits).is_ready());
 
     assert_eq!(metrics.durations(), [0.25]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn permits_of_one_name_add_up_until_a_layer_is_dropped() {
+    let metrics = Metrics::of("bulkhead", "desk");
+    let permits = || metrics.value("mainstay_bulkhead_permits", None).to_string();
+    let single = metrics.record(|| BulkheadLayer::new("desk", 4).unwrap());
+    assert_eq!(permits(), "4");
+    let namesake = metrics.record(|| BulkheadLayer::http("desk", 2).unwrap());
+    assert_eq!(permits(), "6");
+    let builder = metrics.record(|| Stack::plain_client("desk").bulkhead(10));
+    assert_eq!(permits(), "16");
+    drop((single, namesake, builder));
+    assert_eq!(permits(), "0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn permits_of_a_family_include_its_overflow_stack() {
+    let metrics = Metrics::of("bulkhead", "desk");
+    let permits = || metrics.value("mainstay_bulkhead_permits", None).to_string();
+    let stack = |host| Stack::client(host).bulkhead(10).build();
+    let _hosts = metrics.record(|| PerKeyLayer::per_host("desk", stack).unwrap());
+    assert_eq!(permits(), "10");
 }
