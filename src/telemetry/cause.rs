@@ -68,7 +68,7 @@ impl<'a> Cause<'a> {
             texts.extend(text_without_data(error, is_of_known_client));
         }
         if texts.is_empty() {
-            return "an error whose text only the caller gets".to_owned();
+            return "not logged, because it may contain private data".to_owned();
         }
         texts.dedup();
         texts.join(": ")

@@ -121,7 +121,7 @@ async fn text_of_another_services_error_is_not_logged() {
     for is_io in [false, true] {
         send(RetryLayer::new(name(), 2).unwrap().layer(fails), [is_io]).await;
     }
-    assert_logged(&events, "an error whose text only the caller gets");
+    assert_logged(&events, "not logged, because it may contain private data");
     assert_logged(&events, "I/O error: connection refused");
 }
 
@@ -134,7 +134,10 @@ async fn function_stack_logs_no_row_and_no_private_type() {
         call.await.unwrap_err();
     }
     let failure = "last failure: the function returned an error";
-    assert_logged(&events, "`attempts` is 3; last failure: an error whose");
+    assert_logged(
+        &events,
+        "`attempts` is 3; last failure: not logged, because",
+    );
     assert_logged(&events, &format!("calls failed; {failure}"));
 }
 
