@@ -144,7 +144,10 @@ impl CircuitLog {
                 let effect = effect_on_calls(transition.to);
                 event(labels, message, format_args!("{detail}; {effect}"));
             }
-            LogEntry::OutageBegins => event(labels, message, format_args!("{detail}{reason}")),
+            LogEntry::OutageBegins => {
+                let notes = notes_on_opening(transition, reason.stats);
+                event(labels, message, format_args!("{detail}{reason}{notes}"));
+            }
             LogEntry::FlappingBegins => {
                 let what = "circuit keeps opening";
                 event(labels, what, format_args!("{detail}{reason}"));
@@ -281,6 +284,26 @@ fn message(transition: Transition) -> &'static str {
         State::ForcedOpen => "circuit forced open",
         State::Disabled => "circuit disabled",
     }
+}
+
+/// Explains the figures of a circuit that opens. Readers otherwise take the count for that of their
+/// own calls, and the open duration for the length of the outage.
+fn notes_on_opening(transition: Transition, stats: CallStats) -> String {
+    let mut notes = String::new();
+    if stats.counts.calls > 0 {
+        notes.push_str(
+            "; the breaker counts attempts, so a call that an outer layer retries can count \
+             several times",
+        );
+    }
+    // Without a duration, no probe is sent.
+    if transition.opened.is_some_and(|it| it.duration.is_some()) {
+        notes.push_str(
+            "; the circuit stays open until a probe succeeds, unless another sign of recovery, the \
+             expiry of its failures or a handle closes it",
+        );
+    }
+    notes
 }
 
 /// Returns the effect of a state on calls.
