@@ -3,9 +3,13 @@
 #[path = "../support/mod.rs"]
 pub mod support;
 
+mod advice;
+mod circuits;
 #[path = "../support/connection.rs"]
 mod connection;
 mod deadlines;
+mod elections;
+mod fencing;
 mod fixtures;
 mod keys;
 mod kinds;

@@ -116,7 +116,7 @@ async fn only_retries_stops_and_budget_changes_are_logged() {
             stop("not_transient"),
             change(
                 "retry budget exhausted",
-                "some failed calls are not retried"
+                "some failed calls are not retried; the budget is the one from `RetryLayer::budget`"
             ),
             stop("budget"),
             change(
