@@ -39,7 +39,7 @@ enum CallResult<R: Storage, T, E> {
     Own(Result<T, E>, CacheStatus),
     /// The error of a fetch, for a call that waited for it.
     Rejected(Rejection),
-    /// The caller's deadline has passed.
+    /// The deadline of the caller or of the stack has passed.
     DeadlinePassed,
 }
 
@@ -85,7 +85,9 @@ impl<R: Storage, K> Call<R, K> {
                 (Err(rejection.into()), CacheStatus::Shared)
             }
             CallResult::DeadlinePassed => {
-                let expired = self.guard.reject(Kind::DeadlineExceeded, Executed::Unknown);
+                let explain = |_: &Shared| self.layer.stack_deadline.explain();
+                let kind = Kind::DeadlineExceeded;
+                let expired = self.guard.reject_with(kind, Executed::Unknown, explain);
                 return Err(expired.into());
             }
         };
