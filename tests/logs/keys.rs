@@ -1,10 +1,10 @@
 //! The lines of an idempotency layer.
 
 use http::{Request, Response};
-use mainstay::http::{KeyHeader, RecordResponse};
+use mainstay::http::{KeyHeader, RecordResponse, ResultPolicy};
 use mainstay::idempotency::{
-    Claim, Claimed, Duplicates, Fenced, IdempotencyConfig, IdempotencyLayer, MemoryStore,
-    MemoryStoreConfig, Store, StoreKey, Stored,
+    Capture, Claim, Claimed, Disposition, Duplicates, Fenced, IdempotencyConfig, IdempotencyLayer,
+    MemoryStore, MemoryStoreConfig, Store, StoreKey, Stored,
 };
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Deadline, Kind};
@@ -138,4 +138,24 @@ async fn only_the_replay_of_a_server_error_is_logged() {
             assert_logged(&events, "a stored failure was replayed");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replay_outside_the_layer_does_not_mark_its_next_replay() {
+    let events = Events::capture();
+    let layer = IdempotencyLayer::http(name(), ONCE, store(9)).unwrap();
+    let service = layer.single_tenant().layer(handler(200));
+    assert_eq!(send(service.clone(), [order()]).await, None);
+
+    let recorder = RecordResponse::new(ResultPolicy::at_most_once());
+    let failure = Response::builder().status(500).body(full("down")).unwrap();
+    let (_, kept) = recorder.capture(Ok::<_, BoxError>(failure)).await;
+    let Disposition::Keep(record) = kept else {
+        panic!("nothing was kept: {kept:?}");
+    };
+    let replayed = Capture::<Response<Body>, BoxError>::replay(&recorder, record);
+    assert_eq!(replayed.unwrap().status(), 500);
+
+    assert_eq!(send(service, [order()]).await, None);
+    assert_eq!(lines(&events), [""; 0]);
 }
