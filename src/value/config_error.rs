@@ -35,11 +35,10 @@ pub(crate) fn current_name(name: &str) -> &str {
     renamed.map_or(name, |(_, current)| current)
 }
 
-/// Replaces the `Debug` texts of the largest and the smallest duration.
+/// Replaces the `Debug` text of the largest duration.
 pub(crate) fn readable_value(value: &str) -> &str {
     match value {
         "18446744073709551615.999999999s" => "unlimited",
-        "0ns" => "0s",
         other => other,
     }
 }
@@ -129,11 +128,7 @@ impl fmt::Display for ConfigError {
             write!(f, "{part}.")?;
         }
         let others = self.other_settings();
-        let value = match self.value() {
-            // Programs may compare the released text "is 0ns, but must be above zero".
-            zero @ "0ns" if others.is_empty() => zero,
-            value => readable_value(value),
-        };
+        let value = readable_value(self.value());
         write!(
             f,
             "{} is {value}, but must be {}{others}",

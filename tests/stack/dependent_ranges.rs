@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use mainstay::breaker::{BreakerConfig, Window};
 use mainstay::bulkhead::{BulkheadConfig, Order};
+use mainstay::cache::CacheConfig;
 use mainstay::chaos::ChaosConfig;
 use mainstay::coordination::{LeaderElection, LeaseResponse, Timing, TimingConfig};
 use mainstay::idempotency::IdempotencyConfig;
@@ -27,7 +28,7 @@ fn assert_ends<T>(result: Result<T, ConfigError>, others: &str) {
         text.ends_with(&format!("{}; {others}", error.allowed())),
         "{text}"
     );
-    assert!(!text.contains(" 0ns") && !text.contains("1844"), "{text}");
+    assert!(!text.contains(" 0s") && !text.contains("1844"), "{text}");
     assert_eq!(format!("{error:?}"), format!("ConfigError({text})"));
 }
 
@@ -113,6 +114,23 @@ fn stack_names_the_setting_of_the_other_layer() {
     let batch = stack().retry(RetryConfig::default().max_waiting(7));
     let dry_run = batch.bulkhead(BulkheadConfig::default().trial(true));
     assert_ends(dry_run.build(), "`retry.max_waiting` is 7");
+}
+
+#[test]
+fn zero_is_printed_alike_with_and_without_another_setting() {
+    let with_other = IdempotencyConfig::default().store_timeout(Duration::ZERO);
+    let errors = [
+        with_other.validate(),
+        IdempotencyConfig::default()
+            .lease(Duration::ZERO)
+            .validate(),
+        CacheConfig::default()
+            .abandon_after(Duration::ZERO)
+            .validate(),
+    ];
+    for error in errors.map(Result::unwrap_err) {
+        assert!(error.to_string().contains(" is 0ns, but "), "{error}");
+    }
 }
 
 #[test]
