@@ -8,7 +8,7 @@ use crate::error::Kind;
 use crate::telemetry::{Calls, Counter, Labels, Metered};
 
 use super::Format;
-use super::origin::{Origins, Times};
+use super::explanation::{Origins, Times};
 
 /// The time left according to a message's fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

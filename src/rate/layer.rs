@@ -10,14 +10,13 @@ use crate::error::{ConfigError, Kind};
 use crate::layer::{DryRun, LayerControl, LayerStats, Validate, handle};
 use crate::sync::{Lock, Settings, ShardedArc, Toggle};
 use crate::telemetry::{Calls, Gauge, Labels, Metered};
-use crate::time::{self, Instant, Rounded};
+use crate::time::{self, Instant};
 use crate::value::{Name, Rate};
 
 use super::bucket::Bucket;
 use super::buckets::Buckets;
 use super::health::Remote;
 use super::policy::Limits;
-use super::remote::Exceeded;
 use super::{NoReport, OneUnit, RateConfig, RateKey, RateLimit, Remaining, Sharing, Unkeyed};
 
 /// The rejections that the layer can make.
@@ -68,45 +67,6 @@ impl Shared {
     /// Returns the state of the limits of a bucket.
     pub(super) fn remaining(&self, bucket: &Bucket) -> Vec<Remaining> {
         bucket.remaining(&self.settings.get().limits, time::now())
-    }
-
-    pub(super) fn describe_limits(&self) -> String {
-        let limits = Rate::describe_all(&self.settings.get().config.limits);
-        format!("`limits` is {limits}")
-    }
-
-    /// Returns the log's text for a call that has exceeded a limit.
-    pub(super) fn explain_exceeded(&self, call: Exceeded) -> String {
-        let mut parts = vec![
-            "the rate limit is used up".to_owned(),
-            self.describe_limits(),
-        ];
-        match &self.remote {
-            Some(remote) if call.is_by_share => parts.push(format!(
-                "the store failed or was late, so this process admits only its share of 1/{}",
-                remote.sharing.processes
-            )),
-            Some(_) => parts.push("all processes share it".to_owned()),
-            None => {}
-        }
-        if let (calls, true) = self.buckets.without_key.count_and_is_recent(time::now()) {
-            parts.push(format!(
-                "calls without a key share one limit ({calls} so far)"
-            ));
-        }
-        let config = &self.settings.get().config;
-        if !config.max_wait.is_zero() {
-            let wait = Rounded(call.retry_after);
-            parts.push(if call.retry_after > config.max_wait {
-                let max_wait = Rounded(config.max_wait);
-                format!("a wait of {wait} is above `max_wait`, which is {max_wait}")
-            } else if call.retry_after >= call.time_left {
-                format!("a wait of {wait} would exceed the call's deadline")
-            } else {
-                format!("too many calls wait, and `queue` is {}", config.queue)
-            });
-        }
-        parts.join("; ")
     }
 
     fn set_dry_run(&self, is_on: bool) {

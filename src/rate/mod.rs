@@ -207,6 +207,7 @@ mod bucket;
 mod buckets;
 mod config;
 mod dry_run;
+mod explanation;
 mod future;
 mod health;
 mod key;
