@@ -38,6 +38,7 @@
 //! [`guide::troubleshooting`](crate::guide::troubleshooting) explains the compiler's errors.
 
 mod boxed;
+mod failed;
 mod kind;
 mod layer;
 mod rejection;
@@ -45,6 +46,7 @@ mod stack;
 
 pub use crate::value::ConfigError;
 pub(crate) use boxed::{boxed_rejection, rejection_in_box};
+pub(crate) use failed::Failed;
 pub(crate) use kind::Class;
 pub use kind::Kind;
 pub use layer::{ErrorLayer, ErrorService, ResponseFuture, layer};

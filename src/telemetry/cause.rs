@@ -15,13 +15,10 @@ use std::sync::Arc;
 use tower::BoxError;
 
 use crate::classify::{Classify, Failure};
-use crate::error::{Rejection, SOURCE_DEPTH_MAX, StackError};
+use crate::error::{Failed, Rejection, SOURCE_DEPTH_MAX, StackError};
 use crate::guess::client_errors::fixed_text;
 
 use super::{Causes, without_secrets};
-
-/// The private type that stands for a function's error in the layers of a `FunctionStack`.
-const FUNCTION_ERROR: &str = "mainstay::stack::function_stack::Failed";
 
 /// The type of `transport::is_of_known_client`. Callers pass that function, because `transport`
 /// uses this module.
@@ -81,7 +78,7 @@ impl fmt::Display for Cause<'_> {
             Self::Error(error) => f.write_str(&without_secrets(Causes(error))),
             Self::Response(Some(code)) => write!(f, "the service responded with {code}"),
             Self::Response(None) => f.write_str("the service responded with a failure"),
-            Self::Unreadable(name) if name.contains(FUNCTION_ERROR) => {
+            Self::Unreadable(name) if name.contains(type_name::<Failed>()) => {
                 f.write_str("the function returned an error")
             }
             Self::Unreadable(name) => write!(f, "an error of the type {name}"),
