@@ -7,7 +7,7 @@ use crate::layer::StackDeadline;
 use crate::sync::Lock;
 use crate::time::{self, Instant, Rounded};
 
-/// The settings that the log names. They are a copy, because a running call holds only the counters
+/// The settings that the log names. They are a copy, because a running call holds only the reports
 /// of its layer.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Times {

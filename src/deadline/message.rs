@@ -67,15 +67,15 @@ pub(super) fn remove_fields<Req: Carrier>(request: &mut Req, formats: &[Format])
     }
 }
 
-/// The counters of one layer.
+/// The counters of one layer, and the settings and the link that its log names.
 #[derive(Debug)]
-pub(super) struct Counters {
+pub(super) struct DeadlineReports {
     calls: Calls,
     malformed: Counter,
     pub(super) origins: Origins,
 }
 
-impl Metered for Counters {
+impl Metered for DeadlineReports {
     fn calls(&self) -> &Calls {
         &self.calls
     }
@@ -85,7 +85,7 @@ impl Metered for Counters {
     }
 }
 
-impl Counters {
+impl DeadlineReports {
     /// `kinds` are the rejections that the layer can return.
     pub(super) fn new(labels: Labels, kinds: &[Kind], times: Times) -> Arc<Self> {
         Arc::new(Self {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tower::Layer;
 
 use crate::deadline::explanation::Times;
-use crate::deadline::message::Counters;
+use crate::deadline::message::DeadlineReports;
 use crate::deadline::{Format, HeadOnly};
 use crate::error::{ConfigError, Kind};
 use crate::layer::{SettingsOnly, StackDeadline, Validate, handle};
@@ -28,7 +28,7 @@ pub struct DeadlineClientLayer<C = HeadOnly> {
 /// State that the services of one layer share.
 #[derive(Debug)]
 pub(super) struct Shared {
-    pub(super) counters: Arc<Counters>,
+    pub(super) reports: Arc<DeadlineReports>,
     pub(super) settings: Settings<DeadlineClientConfig>,
 }
 
@@ -46,7 +46,7 @@ impl DeadlineClientLayer {
         config.validate()?;
         let labels = Labels::new("deadline_client", name.into());
         let shared = Shared {
-            counters: Counters::new(
+            reports: DeadlineReports::new(
                 labels,
                 &[Kind::DeadlineExceeded, Kind::Timeout],
                 times(&config),
@@ -112,7 +112,7 @@ handle! {
 
 impl DeadlineClientHandle {
     pub(crate) fn stack_deadline(&self) -> &StackDeadline {
-        &self.shared.counters.origins.stack
+        &self.shared.reports.origins.stack
     }
 }
 
@@ -122,11 +122,11 @@ impl SettingsOnly for DeadlineClientHandle {
     const VALIDATE: Validate<DeadlineClientConfig> = DeadlineClientConfig::validate;
 
     fn labels(&self) -> &Labels {
-        self.shared.counters.calls().labels()
+        self.shared.reports.calls().labels()
     }
 
     fn calls(&self) -> Option<&Calls> {
-        Some(self.shared.counters.calls())
+        Some(self.shared.reports.calls())
     }
 
     fn settings(&self) -> &Settings<DeadlineClientConfig> {
@@ -134,7 +134,7 @@ impl SettingsOnly for DeadlineClientHandle {
     }
 
     fn apply(&self, config: DeadlineClientConfig) {
-        self.shared.counters.origins.set(times(&config));
+        self.shared.reports.origins.set(times(&config));
         self.shared.settings.set(config);
     }
 }

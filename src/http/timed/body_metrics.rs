@@ -1,5 +1,6 @@
 //! Metrics of response bodies.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::Kind;
@@ -21,7 +22,8 @@ pub(crate) struct BodyMetrics {
     idle: Counter,
     total: Counter,
     deadline: Counter,
-    pub(super) stack_deadline: StackDeadline,
+    /// Only for the log.
+    stack_deadline: Option<Arc<StackDeadline>>,
 }
 
 impl BodyMetrics {
@@ -43,14 +45,21 @@ impl BodyMetrics {
             idle: timeouts(LimitKind::Idle),
             total: timeouts(LimitKind::Total),
             deadline: timeouts(LimitKind::Deadline),
-            stack_deadline: StackDeadline::default(),
+            stack_deadline: None,
             calls: Calls::new(labels, &[Kind::Timeout, Kind::DeadlineExceeded]),
         }
     }
 
+    /// Lets the log name the origin of a deadline.
+    pub(super) fn with_stack_deadline(mut self, link: Arc<StackDeadline>) -> Self {
+        self.stack_deadline = Some(link);
+        self
+    }
+
     fn explain_expiry(&self, by: LimitKind, limit: Rounded) -> String {
         let message = by.message();
-        match (by, self.stack_deadline.origin()) {
+        let link = self.stack_deadline.as_deref();
+        match (by, link.and_then(StackDeadline::origin)) {
             (LimitKind::Deadline, Some(origin)) => {
                 format!("{message}, {limit} after its headers; {origin}")
             }
