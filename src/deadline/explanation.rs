@@ -75,8 +75,6 @@ impl Origins {
     /// Returns the text for a running call that its deadline has ended.
     pub(super) fn explain_expiry(&self, started: Instant, deadline: Deadline) -> String {
         let time = deadline.remaining(started);
-        // A deadline from the caller also limits the body.
-        let is_from_caller = deadline.of_body() == deadline;
         let times = *self.times.lock();
         let origin = match times {
             Times::Client { margin, .. } if !deadline.has_passed(time::now()) => {
@@ -96,7 +94,9 @@ impl Origins {
                 return format!("{text}, including a `margin` of {}", Rounded(margin));
             }
             Times::Server { max, .. } if time == max => "this server's `max` is",
-            Times::Server { default_time, .. } if time == default_time && !is_from_caller => {
+            Times::Server { default_time, .. }
+                if time == default_time && deadline.is_headers_only() =>
+            {
                 "the caller sent none, and this server's `default_time` is"
             }
             Times::Server { .. } if *self.changed_at.lock() > Some(started) => {
