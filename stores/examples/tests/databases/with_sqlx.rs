@@ -1,0 +1,64 @@
+//! The page's program for sqlx, and the same shop in the other set-ups.
+
+use sqlx_0_9 as sqlx;
+
+use crate::shop::{Setup, retried_timeout, without_stack};
+
+include!(concat!(env!("OUT_DIR"), "/sqlx.rs"));
+
+#[expect(dead_code, reason = "only `connect` differs from the page")]
+mod short_wait {
+    use sqlx_0_9 as sqlx;
+
+    include!(concat!(env!("OUT_DIR"), "/sqlx-short-wait.rs"));
+
+    pub(super) fn open(url: &str) -> (PgPool, FunctionStack) {
+        connect(url).unwrap()
+    }
+}
+
+pub(crate) async fn create_tables(url: &str) {
+    migrate(url).await.unwrap();
+}
+
+pub(crate) fn router(setup: Setup, url: &str) -> Router {
+    _ = main; // It listens on a fixed port, so it is only compiled.
+    let default_pool = || PgPool::connect_lazy(url).unwrap();
+    match setup {
+        Setup::NoStack => bare_router(default_pool()),
+        Setup::RetriedTimeout => page_router((default_pool(), retried_timeout())),
+        Setup::PoolAlone => bare_router(connect(url).unwrap().0),
+        Setup::Page => page_router(connect(url).unwrap()),
+        Setup::ShortWait => page_router(short_wait::open(url)),
+    }
+}
+
+fn page_router(state: (PgPool, FunctionStack)) -> Router {
+    let (pool, db) = state.clone();
+    let read = move |Path(seconds): Path<f64>| async move {
+        let result = db.run_if(is_busy, || read(&pool, seconds)).await;
+        result.map_or_else(respond, IntoResponse::into_response)
+    };
+    Router::new()
+        .route("/orders/{id}", post(order))
+        .route("/reads/{seconds}", post(read))
+        .with_state(state)
+}
+
+fn bare_router(pool: PgPool) -> Router {
+    let order = |State(pool): State<PgPool>, Path(id): Path<i64>, item: String| async move {
+        without_stack(sell(&pool, id, &item).await)
+    };
+    let read = |State(pool): State<PgPool>, Path(seconds): Path<f64>| async move {
+        without_stack(read(&pool, seconds).await)
+    };
+    Router::new()
+        .route("/orders/{id}", post(order))
+        .route("/reads/{seconds}", post(read))
+        .with_state(pool)
+}
+
+async fn read(pool: &PgPool, seconds: f64) -> Result<(), Error> {
+    let query = sqlx::query("SELECT pg_sleep($1)").bind(seconds);
+    query.execute(pool).await.map(drop)
+}
