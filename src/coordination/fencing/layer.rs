@@ -95,6 +95,10 @@ use super::{Fencing, TokenField};
 /// None of them is retried by default, and sending a stale token again cannot succeed. Over HTTP
 /// and gRPC, the response carries the highest token in [`Stale::FIELD`].
 ///
+/// If the store fails, the layer logs the error of the operating system, or the kind of another I/O
+/// error. It leaves out the texts of your own [`TokenStore`](crate::coordination::TokenStore),
+/// because they can contain a password or a row. The source of the rejection has these texts.
+///
 /// # Anti-patterns
 /// - Accepting tokens from unauthenticated clients. The largest possible token locks out every
 ///   leader, permanently if the gate is durable. Authenticate above this layer.
