@@ -56,13 +56,25 @@ impl OutageLog {
 
     /// Records a failed request. Logs `message` if this outage has not had this cause yet.
     pub(crate) fn failed(&self, labels: &Labels, message: &'static str, cause: &dyn fmt::Display) {
-        let (now, cause) = (time::now(), cause.to_string());
+        let cause = cause.to_string();
+        self.failed_with_detail(labels, message, &cause, &cause);
+    }
+
+    /// Like [`failed`](Self::failed), but logs `detail`. A new detail alone is not a new cause.
+    pub(crate) fn failed_with_detail(
+        &self,
+        labels: &Labels,
+        message: &'static str,
+        cause: &str,
+        detail: &dyn fmt::Display,
+    ) {
+        let now = time::now();
         let mut outage = self.outage.lock();
         let current = outage.take().filter(|outage| !outage.is_over(now));
         let mut causes = current.map_or_else(Vec::new, |outage| outage.causes);
-        let is_new = causes.len() < CAUSES_MAX && !causes.contains(&cause);
+        let is_new = causes.len() < CAUSES_MAX && !causes.iter().any(|known| known == cause);
         if is_new {
-            causes.push(cause.clone());
+            causes.push(cause.to_owned());
         }
         *outage = Some(Outage {
             causes,
@@ -72,7 +84,7 @@ impl OutageLog {
         self.is_in_outage.turn(true);
         drop(outage);
         if is_new {
-            warning(labels, message, format_args!("{cause}"));
+            warning(labels, message, format_args!("{detail}"));
         }
     }
 

@@ -1,4 +1,4 @@
-//! Warns of a job that cannot run, because another job of this process holds its election.
+//! Reports a job that waits or cannot run, because another job of this process holds its election.
 
 use std::future::pending;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::coordination::FencingToken;
 use crate::sync::Toggle;
-use crate::telemetry::{Labels, warning};
+use crate::telemetry::{Labels, Recurring, warning};
 use crate::time::{self, Instant};
 
 use super::wait::{Either, pause, race};
@@ -35,6 +35,7 @@ pub(super) struct Jobs {
     queue: watch::Sender<Queue>,
     labels: Labels,
     has_warned: Toggle,
+    waits: Recurring,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -85,6 +86,7 @@ impl Jobs {
             queue: watch::Sender::new(Queue::default()),
             labels,
             has_warned: Toggle::new(false),
+            waits: Recurring::default(),
         }
     }
 
@@ -106,6 +108,18 @@ impl Jobs {
     /// Records that a campaign has found another leader.
     pub(super) fn other_node_leads(&self) {
         self.change(|queue| queue.has_followed = queue.waiting_workers > 0);
+    }
+
+    /// Logs that a campaign waits for the term `token` of its own election.
+    pub(super) fn report_wait(&self, token: FencingToken) {
+        let explain =
+            || format!("term {token} has the lease; an election and its clones are one lock");
+        self.waits.report(
+            &self.labels,
+            "a campaign waits for the lock, which its own election holds",
+            "queued",
+            &explain,
+        );
     }
 
     /// Warns if jobs wait too long behind the job of the current term. Never returns.

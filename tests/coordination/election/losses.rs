@@ -3,13 +3,13 @@
 use std::future::pending;
 use std::time::Duration;
 
-use mainstay::coordination::{LeaderElection, LocalNode};
+use mainstay::coordination::{ElectionConfig, LeaderElection, LocalNode};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use tokio::time::{advance, sleep};
 
-use super::fixtures::{Behavior, election, settle};
-use crate::fixtures::only_loss;
-use crate::support::{Events, SECOND, runtime};
+use super::fixtures::{Behavior, LeaseServer, Op, election, settle};
+use crate::fixtures::{SkewedClock, only_loss};
+use crate::support::{Events, MS, SECOND, runtime};
 
 const EXPIRED: &str = "term 1 expired: its lease of 2s was not renewed in time";
 
@@ -82,6 +82,72 @@ fn end_of_the_runtime_is_not_an_expiry() {
         loss.starts_with("term 1 ended: the election's runtime"),
         "{loss}"
     );
+}
+
+#[test]
+fn exit_advises_a_shutdown_which_prevents_the_warning() {
+    for shuts_down in [false, true] {
+        let events = Events::capture();
+        runtime().block_on(async {
+            let (election, _server) = election();
+            let _guard = election.campaign().await.unwrap();
+            if shuts_down {
+                election.shutdown(SECOND).await;
+            }
+        });
+        if shuts_down {
+            assert_eq!(events.warnings_with(""), [""; 0]);
+        } else {
+            let loss = only_loss(&events);
+            assert!(loss.ends_with("the election's `shutdown` first"), "{loss}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_of_the_store_is_not_blamed_on_the_runtime() {
+    assert_eq!(
+        loss_after(&[], Behavior::Panic).await,
+        "term 1 ended: a panic has stopped the election"
+    );
+}
+
+#[test]
+fn exit_after_a_lost_majority_names_the_majority() {
+    let events = Events::capture();
+    runtime().block_on(async {
+        let [leader, _second, _third] = LocalNode::quorum("job").unwrap();
+        let guard = leader.election().campaign().await.unwrap();
+        leader.disconnect();
+        guard.run(pending::<()>()).await.unwrap_err();
+    });
+    let loss = only_loss(&events);
+    assert!(
+        loss.starts_with(&format!("{EXPIRED}; no majority")),
+        "{loss}"
+    );
+}
+
+#[test]
+fn exit_after_a_stall_names_the_stall() {
+    for (before_stall, last_request) in [(MS, Op::Granted(1)), (750 * MS, Op::Renew)] {
+        let events = Events::capture();
+        runtime().block_on(async {
+            let (server, clock) = (LeaseServer::new(), SkewedClock::new(1.0));
+            server.state().renewals.otherwise(Behavior::Late(200 * MS));
+            let store = server.store(1, clock.clone());
+            let election = LeaderElection::new("billing", store, ElectionConfig::default());
+            let _guard = election.unwrap().campaign().await.unwrap();
+            sleep(before_stall).await;
+            assert_eq!(server.log().last(), Some(&last_request));
+            clock.jump(10 * SECOND);
+        });
+        let loss = only_loss(&events);
+        assert!(
+            loss.starts_with(&format!("{EXPIRED}; the election's task ran late")),
+            "{loss}"
+        );
+    }
 }
 
 #[test]

@@ -15,3 +15,4 @@ mod telemetry;
 mod terms;
 mod threads;
 mod tries;
+mod unanswered;

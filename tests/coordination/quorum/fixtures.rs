@@ -103,6 +103,8 @@ pub(crate) enum Behaviour {
     Hangs,
     /// The request does not arrive, and the call fails.
     Fails,
+    /// Like `Fails`, with another error.
+    Denies,
     /// The request arrives. The response is lost, and the call fails.
     LosesReply,
     /// The request arrives. The response is lost, and the call never ends.
@@ -234,6 +236,7 @@ impl Service<LeaseRequest> for Link {
                 Behaviour::Hangs | Behaviour::NeverReady => pending().await,
                 Behaviour::Abstains => return Ok(LeaseResponse::Silence),
                 Behaviour::Fails => return Err(Broken.into()),
+                Behaviour::Denies => return Err("access denied".into()),
                 Behaviour::Panics => panic!("the link panics on demand"),
             }
             let response = acceptor.ready().await?.call(request).await?;

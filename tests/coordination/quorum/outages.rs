@@ -6,8 +6,8 @@ use mainstay::coordination::{ElectionConfig, LeaderElection};
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt as _;
 
-use super::fixtures::{Behaviour, Link, Net, TTL, ballot, prepare};
-use crate::fixtures::only_loss;
+use super::fixtures::{Behaviour, Link, Net, TTL, ballot, config, prepare};
+use crate::fixtures::{SkewedClock, only_loss};
 use crate::support::Events;
 
 fn election() -> (LeaderElection, Vec<Link>) {
@@ -54,6 +54,50 @@ async fn lost_majority_is_named_and_the_log_stays_short() {
             "{log:#?}"
         );
         assert!(log.len() <= 5, "{log:#?}");
+    }
+}
+
+/// Returns the warnings of an outage whose votes change, and whose last error is a new one.
+async fn warnings_of_changing_votes(clock_rate: f64) -> Vec<String> {
+    use Behaviour::{Abstains, Denies, Fails, Hangs, Works};
+    let events = Events::capture();
+    let config = config().clock(SkewedClock::new(clock_rate));
+    let (lease, links) = Net::new(5).node_with(1, config);
+    let election = LeaderElection::new("ledger", lease, ElectionConfig::default()).unwrap();
+    let campaign = tokio::spawn(async move { election.campaign().await });
+    for behaviours in [
+        [Works, Hangs, Hangs, Hangs, Hangs],
+        [Works, Abstains, Hangs, Hangs, Hangs],
+        [Works, Fails, Hangs, Hangs, Hangs],
+        [Works, Fails, Fails, Hangs, Hangs],
+        [Works, Fails, Fails, Fails, Fails],
+        [Works, Works, Fails, Fails, Fails],
+        [Works, Works, Denies, Denies, Denies],
+    ] {
+        for (link, behaviour) in links.iter().zip(behaviours) {
+            link.set(behaviour);
+        }
+        sleep(10 * TTL).await;
+    }
+    campaign.abort();
+    events.warnings_with("lease unavailable")
+}
+
+#[tokio::test(start_paused = true)]
+async fn changing_votes_leave_warnings_for_a_later_error() {
+    const HANGING: &str = "1 of 5 nodes agreed, 4 did not respond in time";
+    const BROKEN: &str = "last error: the link is broken";
+    const DENIED: &str = "2 of 5 nodes agreed, 3 failed; last error: access denied";
+    // With a slow clock, the election drops each request before the lease store gives up.
+    for (clock_rate, ends) in [
+        (1.0, vec![BROKEN, DENIED]),
+        (0.9, vec![HANGING, BROKEN, DENIED]),
+    ] {
+        let warnings = warnings_of_changing_votes(clock_rate).await;
+        assert_eq!(warnings.len(), ends.len(), "{warnings:#?}");
+        for (warning, end) in warnings.iter().zip(ends) {
+            assert!(warning.ends_with(end), "{warnings:#?}");
+        }
     }
 }
 
