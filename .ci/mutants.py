@@ -47,9 +47,9 @@ EDITS = [
     ),
     # own: a candidate takes over a lease of its own earlier attempt.
     (
-        "live.ballot.owner() == self.me && attempt.base.is_some()",
+        "live.ballot.owner() == self.me && is_renewal",
         """(live.ballot.owner() == self.me || crate::fault("node") && live.ballot.owner().node == self.me.node)
-            && (attempt.base.is_some() || crate::fault("own"))""",
+            && (is_renewal || crate::fault("own"))""",
     ),
     # release: a release also ends later leases of its owner.
     ("&& lease.ballot <= release.ballot", '&& (lease.ballot <= release.ballot || crate::fault("release"))'),

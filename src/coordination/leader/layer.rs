@@ -207,12 +207,8 @@ impl Shared {
             )
         };
         let kind = Kind::NotLeader.label();
-        self.short_term_log.report(
-            self.calls.labels(),
-            "the layer rejects calls",
-            kind,
-            &explain,
-        );
+        self.short_term_log
+            .report(self.calls.labels(), Calls::REJECTS, kind, &explain);
     }
 }
 

@@ -249,7 +249,7 @@ impl Proposer {
         let high = high.max(promise.high);
         attempt.phase = Phase::Prepare { high };
         match live {
-            Some(live) if !self.may_replace(&attempt, live) => {
+            Some(live) if !self.may_replace(live) => {
                 attempt.rejections.add(&self.members, from);
                 attempt.record_blocking_lease(live);
             }
@@ -344,13 +344,14 @@ impl Proposer {
         self.floor = self.floor.max(nack.high);
     }
 
-    /// Returns true if a lease that an acceptor reports does not block the attempt.
+    /// Returns true if a lease that an acceptor reports does not block the running attempt.
     ///
     /// This is the case only if the attempt is a renewal and the lease has the same owner. It is
     /// then the lease to renew, or an earlier renewal that only some acceptors granted. In any
     /// other case the result of the earlier attempt is unknown, so its lease blocks this one.
-    fn may_replace(&self, attempt: &Attempt, live: Live) -> bool {
-        live.ballot.owner() == self.me && attempt.base.is_some()
+    pub(in crate::coordination) fn may_replace(&self, live: Live) -> bool {
+        let is_renewal = self.attempt.is_some_and(|attempt| attempt.base.is_some());
+        live.ballot.owner() == self.me && is_renewal
     }
 
     /// I2, I3: returns the current token for a renewal, and otherwise one above all tokens seen.

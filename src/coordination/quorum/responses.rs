@@ -67,11 +67,8 @@ impl PhaseResponses {
 }
 
 fn agrees(reply: &Reply, proposer: &Proposer) -> bool {
-    let is_renewal = proposer.held_until().is_some();
     match reply {
-        Reply::Promise(promise) => promise
-            .live
-            .is_none_or(|live| is_renewal && live.ballot.owner() == proposer.owner()),
+        Reply::Promise(promise) => promise.live.is_none_or(|live| proposer.may_replace(live)),
         Reply::Accepted(_) => true,
         Reply::Nack(_) => false,
     }
