@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::get;
 use mainstay::coordination::{LeaderElection, Term};
+use mainstay::http::DrainBodyLayer;
 use mainstay::idempotency::Store;
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::Registry;
@@ -86,7 +87,11 @@ impl Service {
         let storefront = api::storefront(welcome.as_deref(), &self.clients, &self.registry)?;
         let orders = api::orders(checkout, stores.idempotency_keys, &self.registry)?;
         // The probes are outside of the stacks, so that a busy replica still passes them.
-        let public_routes = storefront.merge(orders).merge(health.probes());
+        let public_routes = storefront
+            .merge(orders)
+            .merge(health.probes())
+            // Reads the rest of a rejected upload. Otherwise nginx would eject the replica.
+            .layer(DrainBodyLayer::new());
         // These routes have no authentication: never publish their port.
         let private_routes = Router::new()
             .merge(health.router())

@@ -181,6 +181,20 @@ async fn each_customer_has_a_rate_limit() {
 }
 
 #[tokio::test]
+async fn rejected_upload_passes_through_the_drain_layer() {
+    let demo = Demo::start("0").await;
+    let upload = demo.replica.shop().post("/orders").body("tea");
+    assert_eq!(status(upload).await, 401);
+
+    until("the upload is drained", async || {
+        let metrics = demo.replica.read("/metrics").await;
+        let mut lines = metrics.lines();
+        lines.any(|line| line.starts_with("mainstay_drain_bodies_total") && line.ends_with(" 1"))
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn ctrl_c_begins_the_shutdown_and_a_second_one_aborts_it() {
     let mut demo = Demo::start("18000").await;
     demo.set_mode("charges", "hangs").await;
