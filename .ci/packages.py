@@ -110,7 +110,7 @@ def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> No
     cargo(folder, "build", *(f"--bin={name}" for name in FIRST_PROGRAMS))
     assert output_of("layers") == "7 is in stock\n"
     output_of("axum_route")
-    assert output_of("function").startswith("the database returned")
+    assert output_of("function").startswith("the service returned")
     with subprocess.Popen([TARGET / "debug/server"]) as server:
         try:
             wait_for(port)

@@ -4,12 +4,13 @@
 use std::future::{pending, ready};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
 
 use axum::Router;
 use axum::routing::{any, get};
 use futures::future::join_all;
 use http::{Request, StatusCode};
-use mainstay::breaker::{self, BreakerConfig, BreakerLayer};
+use mainstay::breaker::{self, BreakerConfig, BreakerLayer, Window};
 use mainstay::bulkhead::{self, BulkheadLayer};
 use mainstay::coordination::{LeaderElection, Leadership, LocalNode, NodeId};
 use mainstay::http::{RecordResponse, RequestContext, route};
@@ -17,16 +18,15 @@ use mainstay::idempotency::{
     By, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig, SingleTenant,
 };
 use mainstay::rate::{Rate, RateLayer};
-use mainstay::retry::{Nested, RetryConfig, RetryLayer};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
-use mainstay::stack::{self, ClientStack, FunctionStack, SendWith as _, Stack};
+use mainstay::stack::{self, ClientStack, FunctionStack, PerKeyLayer, SendWith as _, Stack};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Kind, Rejection};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
-use tower::{Layer as _, ServiceBuilder, ServiceExt as _};
+use tower::{Layer as _, ServiceExt as _};
 
-use crate::support::{MS, SECOND, refusing_address, stop_listening};
+use crate::support::{SECOND, refusing_address, stop_listening};
 use crate::{request, status};
 
 #[derive(Clone, Default)]
@@ -47,7 +47,7 @@ impl Runs {
     }
 
     /// Returns a server that counts its requests, and responds with 502.
-    fn failing_server(&self) -> Router {
+    pub(crate) fn failing_server(&self) -> Router {
         let runs = self.clone();
         let fail = async move || {
             runs.add();
@@ -57,7 +57,7 @@ impl Runs {
     }
 }
 
-fn get_request(url: &str) -> Request<String> {
+pub(crate) fn get_request(url: &str) -> Request<String> {
     Request::get(url).body(String::new()).unwrap()
 }
 
@@ -119,7 +119,10 @@ fn rows_of_other_pages_have_the_tested_code() {
 /// Checks that the first test in `source` names the row, and contains each piece of its code.
 fn assert_tests_row(source: &str, row: &str) {
     let test = source.split("\n// Row").next().unwrap();
-    let compact = |code: &str| code.replace([' ', '\r', '\n', '\\'], "");
+    let compact = |code: &str| {
+        let code = code.replace([' ', '\r', '\n', '\\'], "");
+        code.replace(",)", ")") // rustfmt adds this comma
+    };
     let (need, advice) = row.split_once(" | ").unwrap();
     let without_link = need.split(']').next().unwrap().replace('[', "");
     assert_eq!(without_link, test.lines().next().unwrap());
@@ -239,25 +242,27 @@ async fn follower_knows_the_leader_of_its_last_campaign() {
 // Row of docs/breaker.md: open the circuit if half of the last ten attempts fail
 #[tokio::test(start_paused = true)]
 async fn window_of_ten_opens_at_a_failure_with_half_failed() -> Result<(), mainstay::ConfigError> {
-    let duration = 30 * SECOND;
-    let config = BreakerConfig::textbook(duration)
-        .window(breaker::Window::Count { calls: 10 })
-        .min_calls(10)
-        .failure_ratio(mainstay::Ratio::percent(50)?);
-    let without_window = BreakerConfig::textbook(duration)
-        .min_calls(10)
-        .failure_ratio(mainstay::Ratio::percent(50)?);
+    let with_window: fn() -> _ = || {
+        Stack::plain_client("stock").breaker(
+            BreakerConfig::textbook(Duration::from_secs(5))
+                .window(Window::Count { calls: 10 })
+                .min_calls(10),
+        )
+    };
+    let without_window: fn() -> _ = || {
+        let config = BreakerConfig::textbook(5 * SECOND).min_calls(10);
+        Stack::plain_client("stock").breaker(config)
+    };
     // `x` is a failure.
-    for (config, attempts, pause, is_open) in [
-        (&config, ".x.x.x.x.x", 60, true),
-        (&config, "...x.x.x.x", 60, false),
-        (&config, "xxxxxxxxx", 60, false),
-        (&config, "x.x.x.x.x.", 60, false),
-        (&without_window, ".x.x.x.x.x", 0, true),
-        (&without_window, ".x.x.x.x.x", 2, false),
+    for (builder, attempts, pause, is_open) in [
+        (with_window, ".x.x.x.x.x", 60, true),
+        (with_window, "...x.x.x.x", 60, false),
+        (with_window, "xxxxxxxxx", 60, false),
+        (with_window, "x.x.x.x.x.", 60, false),
+        (without_window, ".x.x.x.x.x", 0, true),
+        (without_window, ".x.x.x.x.x", 2, false),
     ] {
-        let stack = Stack::plain_client("db").breaker(config.clone());
-        let stack: FunctionStack = stack.without_retry().build()?.into();
+        let stack: FunctionStack = builder().without_retry().build()?.into();
         for attempt in attempts.chars() {
             sleep(pause * SECOND).await;
             let result = (attempt == '.').then_some(()).ok_or("down");
@@ -288,6 +293,11 @@ async fn handles_show_the_circuit_and_the_calls_in_flight() {
     handle.as_ref().unwrap().open_for(SECOND);
     assert!(matches!(handle.unwrap().state(), breaker::State::Open));
 
+    let handle = stack.handle().clone();
+    let stack: ClientStack = stack.into();
+    stack.handle().breaker().unwrap().reset();
+    assert_eq!(handle.breaker().unwrap().state(), breaker::State::Closed);
+
     let layer = BulkheadLayer::http("stock", 8).unwrap();
     let bulkhead = layer.handle();
     let app: Router = Router::new().route("/", get(pending::<()>).layer(route(layer)));
@@ -311,11 +321,11 @@ async fn builders_from_a_closure_do_not_share_their_layers() {
     }
 }
 
-// Row: a circuit for each host
+// Row of docs/breaker.md: give each host a circuit
 #[tokio::test(start_paused = true)]
 async fn open_circuit_of_one_host_does_not_affect_another() -> Result<(), mainstay::ConfigError> {
     let partners: ClientStack =
-        stack::PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?.into();
+        PerKeyLayer::per_host("partners", |host| Stack::client(host).build())?.into();
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let call = |address| {
         let request = client.get(format!("http://{address}/"));
@@ -334,49 +344,6 @@ async fn open_circuit_of_one_host_does_not_affect_another() -> Result<(), mainst
     assert_eq!(rejection, Some(Kind::CircuitOpen));
     assert_ne!(rejection_of(call(second).await), Some(Kind::CircuitOpen));
     Ok(())
-}
-
-// Row of docs/retry.md: wait for a database at start-up, on the builder of `Stack::plain_client`
-#[tokio::test(start_paused = true)]
-async fn start_up_wait_needs_more_than_many_attempts() {
-    let connects = async |stack: FunctionStack| {
-        let up_at = Instant::now() + 8 * SECOND;
-        let connect = || ready((Instant::now() >= up_at).then_some(()).ok_or("refused"));
-        stack.run(connect).await.is_ok()
-    };
-    let delay = 250 * MS;
-    let waiting = Stack::plain_client("db")
-        .retry(RetryConfig::from(100).max_delay(delay).max_waiting(1))
-        .without_breaker();
-    assert!(connects(waiting.build().unwrap().into()).await);
-
-    let attempts_only = Stack::plain_client("db").retry(RetryConfig::from(100).max_delay(delay));
-    assert!(!connects(attempts_only.build().unwrap().into()).await);
-}
-
-// Row of docs/retry.md: a client stack inside a retry layer or another client stack
-#[tokio::test(start_paused = true)]
-async fn inner_stack_retries_only_with_nested_retry() {
-    let runs = Runs::default();
-    let nested = Stack::client("prices").retry(RetryConfig::default().nested(Nested::Retry));
-    for (builder, attempts) in [(Stack::client("prices"), 2), (nested, 6)] {
-        let client = ServiceBuilder::new()
-            .layer(RetryLayer::http("job", 2).unwrap())
-            .layer(builder.build().unwrap())
-            .service(runs.failing_server());
-        client.oneshot(get_request("/")).await.unwrap();
-        assert_eq!(runs.take(), attempts);
-    }
-
-    // The outer stack does not retry this call.
-    let nested = Stack::client("prices").retry(RetryConfig::default().nested(Nested::Retry));
-    for (builder, attempts) in [(Stack::client("prices"), 1), (nested, 3)] {
-        let inner = builder.build().unwrap().layer(runs.failing_server());
-        let outer: FunctionStack = Stack::plain_client("job").build().unwrap().into();
-        let call = || inner.clone().oneshot(get_request("/"));
-        outer.run(call).await.unwrap();
-        assert_eq!(runs.take(), attempts);
-    }
 }
 
 // Row: let calls wait for the bulkhead

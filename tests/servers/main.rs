@@ -2,6 +2,7 @@
 
 mod bodies;
 mod compile_error_fixes;
+mod excluded_errors;
 mod first_steps;
 mod growing_service;
 mod handlers;
@@ -10,6 +11,7 @@ mod lag;
 mod limits;
 mod notice;
 mod permits;
+mod retry_page;
 #[path = "../support/mod.rs"]
 pub mod support;
 mod time_limits;

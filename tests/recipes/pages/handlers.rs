@@ -1,10 +1,17 @@
 //! Handlers and requests for the pages about axum servers.
 
+use std::convert::Infallible;
 use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use axum::body::{Body, to_bytes};
 use axum::{Router, extract::Request, response::Response, routing::get};
+use futures::{StreamExt as _, stream};
+use tokio::time::sleep;
 use tower::ServiceExt as _;
+
+use crate::ms;
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -21,6 +28,21 @@ pub(crate) fn request(path: &str) -> Request {
 
 pub(crate) async fn send(app: &Router, request: Request) -> Response {
     app.clone().oneshot(request).await.unwrap()
+}
+
+/// Sends an upload that `app` does not read, and checks that it is drained. Returns the status.
+pub(crate) async fn status_of_drained_upload(app: &Router, path: &str) -> u16 {
+    let chunks_read = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&chunks_read);
+    let chunks = stream::iter(0..90).map(move |_| {
+        counter.fetch_add(1, Relaxed);
+        Ok::<_, Infallible>(vec![0_u8; 10_000])
+    });
+    let upload = Request::post(path).body(Body::from_stream(chunks));
+    let response = send(app, upload.unwrap()).await;
+    sleep(ms(1)).await;
+    assert_eq!(chunks_read.load(Relaxed), 90, "{path} was not drained");
+    response.status().as_u16()
 }
 
 pub(crate) async fn status_and_text(response: Response) -> (u16, String) {

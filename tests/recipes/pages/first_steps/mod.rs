@@ -25,6 +25,15 @@ mod function {
     ));
 }
 
+mod axum_server {
+    mod stand_ins;
+    mod tests;
+
+    use stand_ins::{axum, tokio};
+
+    include!(concat!(env!("OUT_DIR"), "/first-steps-an-axum-server.rs"));
+}
+
 mod existing_app {
     mod tests;
 

@@ -10,7 +10,7 @@ use tower_http::cors::CorsLayer;
 
 use super::protect;
 use crate::first_steps::log::Log;
-use crate::handlers::{request, routes, send};
+use crate::handlers::{request, routes, send, status_of_drained_upload};
 use crate::ms;
 
 /// Returns the page's app, with a full bulkhead.
@@ -37,6 +37,13 @@ async fn rejection_gets_cors_headers_and_is_traced() {
 async fn busy_server_passes_its_health_check() {
     let response = send(&overloaded().await, request("/health")).await;
     assert_eq!(response.status(), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn upload_is_drained_inside_and_outside_the_stack() {
+    let app = overloaded().await;
+    assert_eq!(status_of_drained_upload(&app, "/ok").await, 503);
+    assert_eq!(status_of_drained_upload(&app, "/health").await, 405);
 }
 
 #[tokio::test]

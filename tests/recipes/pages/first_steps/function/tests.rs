@@ -47,8 +47,8 @@ fn five_failures() -> BreakerConfig {
     BreakerConfig::textbook(ms(30_000)).consecutive_failures(NonZeroU32::new(5))
 }
 
-fn db() -> FunctionStack {
-    let stack = Stack::plain_client("db").breaker(five_failures());
+fn client() -> FunctionStack {
+    let stack = Stack::plain_client("stock").breaker(five_failures());
     stack.build().unwrap().into()
 }
 
@@ -60,7 +60,7 @@ fn kind<T, E>(result: &Result<T, CallError<E>>) -> Option<Kind> {
 fn program_logs_two_retries_and_reports_the_error() {
     super::main().unwrap();
     let lines = PRINTED.take();
-    let starts = ["attempt 2 in ", "attempt 3 in ", "the database returned: "];
+    let starts = ["attempt 2 in ", "attempt 3 in ", "the service returned: "];
     assert_eq!(lines.len(), starts.len(), "{lines:?}");
     for (line, start) in lines.iter().zip(starts) {
         assert!(line.starts_with(start), "{lines:?}");
@@ -83,26 +83,28 @@ fn same_settings_work_on_the_other_clients() {
                 .unwrap()
         };
     }
-    build!(Stack::client("db"));
-    build!(Stack::tonic_client("db", IdempotentMethods::default()));
+    build!(Stack::client("stock"));
+    build!(Stack::tonic_client("stock", IdempotentMethods::default()));
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_chosen_errors_and_timeouts_count_in_the_breaker() {
-    let (attempts, db) = (Attempts::default(), db());
+    let (attempts, client) = (Attempts::default(), client());
     let missing = || attempts.fail(io::ErrorKind::NotFound);
     for _ in 0..10 {
-        let error = db.run_if(is_busy, missing).await.unwrap_err();
+        let error = client.run_if(is_busy, missing).await.unwrap_err();
         assert!(error.inner().is_some());
     }
     assert_eq!(attempts.take(), 10);
 
     // Three timeouts and two errors are five failed attempts, also through a clone.
-    let slow = db.run_if(is_busy, || attempts.take_millis(31_000)).await;
+    let slow = client
+        .run_if(is_busy, || attempts.take_millis(31_000))
+        .await;
     assert_eq!((kind(&slow), attempts.take()), (Some(Kind::Timeout), 3));
-    let busy = db.clone().run_if(is_busy, || attempts.fail(BUSY)).await;
+    let busy = client.clone().run_if(is_busy, || attempts.fail(BUSY)).await;
     assert_eq!((kind(&busy), attempts.take()), (Some(Kind::CircuitOpen), 2));
-    assert_eq!(db.handle().breaker().unwrap().state(), State::Open);
+    assert_eq!(client.handle().breaker().unwrap().state(), State::Open);
 
     let error = busy.unwrap_err();
     assert!(error.inner().is_none());
@@ -112,22 +114,29 @@ async fn only_chosen_errors_and_timeouts_count_in_the_breaker() {
 
 #[tokio::test(start_paused = true)]
 async fn run_retries_and_counts_every_error() {
-    let (attempts, db) = (Attempts::default(), db());
+    let (attempts, client) = (Attempts::default(), client());
     let missing = || attempts.fail(io::ErrorKind::NotFound);
-    assert_eq!(kind(&db.run(missing).await), None);
+    assert_eq!(kind(&client.run(missing).await), None);
     assert_eq!(attempts.take(), 3);
-    assert_eq!(kind(&db.run(missing).await), Some(Kind::CircuitOpen));
+    assert_eq!(kind(&client.run(missing).await), Some(Kind::CircuitOpen));
 }
 
 #[tokio::test(start_paused = true)]
 async fn stack_with_one_setting_has_the_other_defaults() {
-    let (attempts, db) = (Attempts::default(), db());
+    let (attempts, client) = (Attempts::default(), client());
     let start = Instant::now();
-    db.run(|| attempts.take_millis(31_000)).await.unwrap_err();
+    client
+        .run(|| attempts.take_millis(31_000))
+        .await
+        .unwrap_err();
     assert_eq!((attempts.take(), start.elapsed().as_secs()), (3, 90));
 
-    let db: FunctionStack = Stack::plain_client("db").retry(1).build().unwrap().into();
-    let calls = (0..10_001).map(|_| db.run(|| attempts.take_millis(1000)));
+    let client: FunctionStack = Stack::plain_client("stock")
+        .retry(1)
+        .build()
+        .unwrap()
+        .into();
+    let calls = (0..10_001).map(|_| client.run(|| attempts.take_millis(1000)));
     let kinds: Vec<_> = join_all(calls).await.iter().filter_map(kind).collect();
     assert_eq!(kinds, [Kind::BulkheadFull]);
 }
@@ -161,8 +170,8 @@ async fn only_batch_mode_completes_a_batch_in_an_outage() {
         .jitter(Jitter::Equal)
         .max_delay(ms(3_600_000));
     for (retry, expected) in [(RetryConfig::default(), 0), (batch, 200)] {
-        let stack = Stack::plain_client("db").breaker(five_failures());
-        let db: FunctionStack = stack.retry(retry).build().unwrap().into();
+        let stack = Stack::plain_client("stock").breaker(five_failures());
+        let client: FunctionStack = stack.retry(retry).build().unwrap().into();
         let (attempts, up_at) = (Attempts::default(), Instant::now() + ms(20_000));
         let job = || async {
             attempts.take_millis(10).await?;
@@ -170,7 +179,7 @@ async fn only_batch_mode_completes_a_batch_in_an_outage() {
                 .then_some(())
                 .ok_or(io::Error::from(BUSY))
         };
-        let results = join_all((0..200).map(|_| db.run(job))).await;
+        let results = join_all((0..200).map(|_| client.run(job))).await;
         assert_eq!(results.iter().flatten().count(), expected);
         if expected == 0 {
             assert!(attempts.take() < 300 && Instant::now() < up_at);
@@ -180,9 +189,10 @@ async fn only_batch_mode_completes_a_batch_in_an_outage() {
 
 #[tokio::test(start_paused = true)]
 async fn retry_event_prints_the_debug_text_of_the_error() {
-    let stack = Stack::plain_client("db").on_retry(|retry| println!("{retry}"));
-    let db: FunctionStack = stack.retry(2).build().unwrap().into();
-    db.run(|| ready(Err::<(), _>(io::Error::from(BUSY))))
+    let stack = Stack::plain_client("stock").on_retry(|retry| println!("{retry}"));
+    let client: FunctionStack = stack.retry(2).build().unwrap().into();
+    client
+        .run(|| ready(Err::<(), _>(io::Error::from(BUSY))))
         .await
         .unwrap_err();
     assert_eq!(
@@ -193,26 +203,32 @@ async fn retry_event_prints_the_debug_text_of_the_error() {
 
 #[tokio::test(start_paused = true)]
 async fn one_stack_returns_anyhow_boxed_and_std_errors() {
-    let db: FunctionStack = Stack::plain_client("db").retry(1).build().unwrap().into();
+    let client: FunctionStack = Stack::plain_client("stock")
+        .retry(1)
+        .build()
+        .unwrap()
+        .into();
     let with_anyhow = async || -> anyhow::Result<u32> {
-        let result = db.run(|| ready(Err::<u32, _>(anyhow::anyhow!("down"))));
+        let result = client.run(|| ready(Err::<u32, _>(anyhow::anyhow!("down"))));
         Ok(result.await.map_err(CallError::merge)? + 1)
     };
     assert_eq!(format!("{:#}", with_anyhow().await.unwrap_err()), "down");
 
     let with_std = async || -> anyhow::Result<String> {
-        Ok(db.run(|| ready(Err(io::Error::other("down")))).await?)
+        Ok(client.run(|| ready(Err(io::Error::other("down")))).await?)
     };
     assert_eq!(format!("{:#}", with_std().await.unwrap_err()), "down: down");
 
-    let boxed = db.run(|| ready(Err::<(), BoxError>("down".into()))).await;
+    let boxed = client
+        .run(|| ready(Err::<(), BoxError>("down".into())))
+        .await;
     assert_eq!(boxed.unwrap_err().inner().unwrap().to_string(), "down");
 }
 
 #[tokio::test(start_paused = true)]
 async fn rejection_becomes_a_503_or_504_in_a_handler() {
-    let db = db();
-    let hang = || db.run(pending::<io::Result<()>>);
+    let client = client();
+    let hang = || client.run(pending::<io::Result<()>>);
     assert_eq!(hang().await.into_response().status(), 504);
     assert_eq!(hang().await.into_response().status(), 503);
 }
@@ -222,11 +238,11 @@ async fn info_has_the_causes_and_debug_has_each_failure() {
     for (filter, rejections, retries) in [("mainstay=info", 0, 0), ("mainstay=debug", 3, 2)] {
         let (log, _default) = Log::capture(filter);
         // Stacks of one name share a limit on their lines, so no other test has this name.
-        let stack = Stack::plain_client("logged_db")
+        let stack = Stack::plain_client("logged_stock")
             .bulkhead(1)
             .timeout(ms(100));
-        let db: FunctionStack = stack.build().unwrap().into();
-        join_all([(); 4].map(|()| db.run(pending::<io::Result<()>>))).await;
+        let client: FunctionStack = stack.build().unwrap().into();
+        join_all([(); 4].map(|()| client.run(pending::<io::Result<()>>))).await;
         for (text, expected) in [
             ("`concurrency` is 1", 1),
             ("`timeout.limit` is 100ms", 1),

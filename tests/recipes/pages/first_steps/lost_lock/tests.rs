@@ -7,7 +7,7 @@ use mainstay::coordination::{LeaderElection, LocalNode, Term};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use tokio::time::{sleep, timeout};
 
-use crate::first_steps::PRINTED;
+use crate::first_steps::{PRINTED, log::Log};
 use crate::ms;
 
 #[test]
@@ -120,4 +120,22 @@ async fn every_node_can_get_none_after_the_lock_was_lost() {
         assert!(node.election().try_campaign().await.unwrap().is_none());
         assert!(!node.election().is_leader());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn try_with_a_timeout_tells_a_held_lock_from_an_outage() {
+    let (log, _default) = Log::capture("mainstay=info");
+    // Elections of one name share a limit on their lines, so no other test has this name.
+    let [first, second, third] = LocalNode::quorum("three_results").unwrap();
+    // The limit is longer than the lease of 2 s.
+    let try_on = async |node: &LocalNode| timeout(ms(3000), node.election().try_campaign()).await;
+
+    let won = try_on(&first).await;
+    assert!(matches!(won, Ok(Ok(Some(_)))), "{won:?}");
+    assert!(matches!(try_on(&second).await, Ok(Ok(None))));
+    assert_eq!(log.count("no majority"), 0);
+
+    third.disconnect();
+    try_on(&third).await.unwrap_err();
+    assert!(log.count("no majority") > 0, "{:#?}", log.lines_with(""));
 }

@@ -10,7 +10,7 @@ use tracing::subscriber::DefaultGuard;
 
 use super::{User, app, main, order, scope};
 use crate::first_steps::{log::Log, shut_down};
-use crate::handlers::send;
+use crate::handlers::{send, status_of_drained_upload};
 use crate::ms;
 
 const PROGRAM: &str = include_str!(concat!(env!("OUT_DIR"), "/first-steps-the-server.rs"));
@@ -55,6 +55,12 @@ async fn replay_needs_a_token_and_a_new_token_runs() {
     }
     assert_eq!(log.count(EFFECT), 1);
     assert_eq!(log.count("WARN"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn upload_without_a_token_is_drained() {
+    let app = app(&Registry::new()).unwrap();
+    assert_eq!(status_of_drained_upload(&app, "/orders").await, 401);
 }
 
 #[tokio::test(start_paused = true)]

@@ -98,3 +98,21 @@ async fn message_carries_the_trace_of_a_background_job() {
         assert_eq!(context.unwrap().in_scope(async { current_id() }).await, id);
     }
 }
+
+#[test]
+fn inject_sends_the_span_id_unchanged() {
+    let headers = vec![("traceparent".to_owned(), traceparent())];
+    let mut sent = Vec::<(String, String)>::new();
+    TraceContext::extract(&headers).unwrap().inject(&mut sent);
+    assert_eq!(sent, headers);
+}
+
+/// The table "The order" of `docs/servers.md`.
+#[tokio::test(start_paused = true)]
+async fn debug_line_of_a_rejection_has_the_id() {
+    let (log, _default) = Log::capture("mainstay=debug");
+    assert_eq!(send_traced(&traced(routes()).unwrap(), "/hang").await, 504);
+    let lines = log.lines_with(&format!("trace_id={ID}"));
+    let is_timeout = |line: &String| line.contains("DEBUG") && line.contains(r#"kind="timeout""#);
+    assert!(lines.iter().any(is_timeout), "{:#?}", log.lines_with(""));
+}

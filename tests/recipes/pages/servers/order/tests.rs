@@ -1,7 +1,7 @@
 use axum::{body::Body, extract::Request};
 
 use super::app;
-use crate::handlers::{request, routes, send};
+use crate::handlers::{request, routes, send, status_of_drained_upload};
 
 #[tokio::test(start_paused = true)]
 async fn responses_and_rejections_are_compressed() {
@@ -23,4 +23,10 @@ async fn health_check_is_outside_the_stack() {
         headers.insert("x-request-timeout-ms", 0.into());
         assert_eq!(send(&app, expired).await.status(), status);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejected_upload_is_drained() {
+    let app = app(routes()).unwrap();
+    assert_eq!(status_of_drained_upload(&app, "/health").await, 405);
 }
