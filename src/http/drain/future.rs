@@ -16,9 +16,15 @@ use crate::time::{self, Timer};
 
 use super::LAYER;
 use super::body::LongRest;
+use super::task::DrainEnd;
 
 /// The longest delay of a response. A stalled drain ends after the same time.
 const DELAY_MAX: Duration = Duration::from_millis(500);
+
+/// The longest wait for the end of a chunked body that the handler has read. axum's `Multipart`
+/// stops before the last chunk, so each healthy upload would otherwise close its connection. That
+/// chunk has usually arrived, so this covers only the switch between two tasks.
+const LAST_CHUNK_WAIT: Duration = Duration::from_millis(5);
 
 /// The response future of a [`DrainBody`](super::DrainBody).
 ///
@@ -38,7 +44,7 @@ enum Stage<F, R> {
     Called(#[pin] F),
     Delayed {
         response: Option<Response<R>>,
-        drain: JoinHandle<()>,
+        drain: JoinHandle<DrainEnd>,
         #[pin]
         timer: Timer,
     },
@@ -73,18 +79,25 @@ where
             // The inner future may still own the body, so it is dropped before the report is read.
             this.stage.set(Stage::Ended);
             let report = this.long_rest.as_mut().map(oneshot::Receiver::try_recv);
-            let Some(Ok(LongRest { drain })) = report else {
+            let Some(Ok(rest)) = report else {
                 return Poll::Ready(result);
             };
             let mut response = result?;
-            announce_close(&mut response);
-            let Some(drain) = drain.filter(|_| ends_by_close(*this.version, &response)) else {
-                return Poll::Ready(Ok(response));
+            let (drain, delay) = match rest.drain {
+                Some(drain) if ends_by_close(*this.version, &response) => {
+                    announce_close(&mut response);
+                    (drain, DELAY_MAX)
+                }
+                Some(drain) if rest.may_be_empty => (drain, LAST_CHUNK_WAIT),
+                _ => {
+                    announce_close(&mut response);
+                    return Poll::Ready(Ok(response));
+                }
             };
             this.stage.set(Stage::Delayed {
                 response: Some(response),
                 drain,
-                timer: Timer::armed(LAYER, time::after(time::now(), DELAY_MAX)),
+                timer: Timer::armed(LAYER, time::after(time::now(), delay)),
             });
         }
         let StageProjection::Delayed {
@@ -95,12 +108,16 @@ where
         else {
             unreachable!("a future is not polled after completion")
         };
-        if Pin::new(drain).poll(cx).is_pending() {
+        let end = Pin::new(drain).poll(cx);
+        if end.is_pending() {
             ready!(timer.poll_fired(cx));
         }
-        let Some(response) = response.take() else {
+        let Some(mut response) = response.take() else {
             unreachable!("a future is not polled after completion")
         };
+        if !matches!(end, Poll::Ready(Ok(DrainEnd::Drained))) {
+            announce_close(&mut response);
+        }
         Poll::Ready(Ok(response))
     }
 }

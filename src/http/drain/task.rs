@@ -41,7 +41,7 @@ pub(super) struct Drains {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum DrainEnd {
+pub(super) enum DrainEnd {
     Drained,
     Cut,
 }
@@ -77,7 +77,7 @@ impl Drains {
     pub(super) fn start(
         self: Arc<Self>,
         body: impl Body + Unpin + Send + 'static,
-    ) -> Option<JoinHandle<()>> {
+    ) -> Option<JoinHandle<DrainEnd>> {
         let permit = Arc::clone(&self.permits).try_acquire_owned();
         let (Ok(permit), Ok(runtime)) = (permit, Handle::try_current()) else {
             self.count_skipped();
@@ -86,12 +86,14 @@ impl Drains {
         Some(runtime.spawn(async move {
             // A timer panics on a runtime without timers. That must happen in this task, and not
             // in the drop of the body.
-            let end = timeout(TIME_MAX, discard(body)).await;
+            let in_time = timeout(TIME_MAX, discard(body)).await;
             drop(permit);
-            match end.unwrap_or(DrainEnd::Cut) {
+            let end = in_time.unwrap_or(DrainEnd::Cut);
+            match end {
                 DrainEnd::Drained => self.drained.increment(1),
                 DrainEnd::Cut => self.cut.increment(1),
             }
+            end
         }))
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::http::{Request, StatusCode};
 use axum::{Router, body::Body, routing::post};
+use http_body_util::BodyExt as _;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use mainstay::http::DrainBodyLayer;
@@ -89,6 +90,21 @@ async fn connection_is_reused_after_a_short_body() {
         assert!(read_head(&mut client).await.starts_with("HTTP/1.1 401"));
         assert_eq!(send_slowly(&mut client, 1).await, None);
         send_head(&mut client, "content-length: 10000").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn connection_is_reused_if_only_the_last_chunk_is_unread() {
+    let reads_the_data = async |mut body: Body| {
+        body.frame().await.unwrap().unwrap();
+    };
+    let app = draining(Router::new().route("/", post(reads_the_data)));
+    let mut client = start_post(app, "transfer-encoding: chunked").await;
+    for _ in 0..3 {
+        client.write_all(b"3\r\ntea\r\n0\r\n\r\n").await.unwrap();
+        let head = read_head(&mut client).await;
+        assert!(!head.contains("connection: close"), "{head}");
+        send_head(&mut client, "transfer-encoding: chunked").await;
     }
 }
 

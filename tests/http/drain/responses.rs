@@ -32,20 +32,50 @@ async fn only_a_long_or_unknown_rest_announces_the_close() {
     }
 }
 
+async fn read_one_frame(mut request: Request<DrainedBody<Upload>>) -> Response<String> {
+    request.body_mut().frame().await.unwrap().unwrap();
+    Response::default()
+}
+
 #[tokio::test(start_paused = true)]
 async fn part_that_was_read_does_not_count_for_the_close() {
     let layer = DrainBodyLayer::new();
-    let reads_one_frame = async |mut request: Request<DrainedBody<Upload>>| {
-        request.body_mut().frame().await.unwrap().unwrap();
-        Response::new(String::new())
-    };
     for (rest, closes) in [(0, false), (SHORT, false), (SHORT + 1, true)] {
         let (client, request) = upload(LONG + rest);
         client.send(LONG);
-        let response = call(&layer, request, reads_one_frame).await;
+        let response = call(&layer, request, read_one_frame).await;
         assert_eq!(announces_close(&response), closes, "{rest}");
         assert_eq!(client.is_open(), rest > 0, "{rest}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_chunked_body_closes_only_if_its_end_is_late() {
+    for (end_after, closes, delay) in [(0, false, 0), (4, false, 4), (6, true, 5)] {
+        let (client, request) = upload(None);
+        client.send(LONG);
+        tokio::spawn(async move {
+            sleep(end_after * MS).await;
+            drop(client);
+        });
+        let start = Instant::now();
+        let response = call(&DrainBodyLayer::new(), request, read_one_frame).await;
+        assert_eq!(announces_close(&response), closes, "{end_after}");
+        assert_eq!(start.elapsed(), delay * MS);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn chunked_body_that_was_cut_earlier_announces_the_close() {
+    let (client, request) = upload(None);
+    client.send(LONG);
+    let slow = async |request| {
+        let response = read_one_frame(request).await;
+        sleep(600 * MS).await;
+        response
+    };
+    let response = call(&DrainBodyLayer::new(), request, slow).await;
+    assert!(announces_close(&response));
 }
 
 #[tokio::test(start_paused = true)]

@@ -40,7 +40,8 @@ async fn count_response(tally: &mut Tally, request: RequestBuilder) {
     *tally.entry(result).or_default() += 1;
 }
 
-/// Sends each kind of rejected upload. A healthy POST follows each, because nginx does not retry it.
+/// Sends each kind of rejected upload. A healthy POST follows each upload. Unlike a GET, nginx does
+/// not retry it, so it shows a connection that has closed.
 async fn assert_uploads_do_no_harm(server: SocketAddr, sizes: &[usize], count: usize) {
     let client = client();
     for (path, status) in REJECTIONS {
@@ -115,6 +116,21 @@ async fn direct_client_that_sends_before_it_reads_gets_its_status() {
         stream.read_to_string(&mut response).await.unwrap();
         let status_line = format!("HTTP/1.1 {status}");
         assert!(response.starts_with(&status_line), "{response}");
+    }
+}
+
+#[tokio::test]
+async fn cut_response_is_an_error_only_with_http_1_1() {
+    let http_1_1 = SetUp {
+        location: "proxy_http_version 1.1;",
+        ..SetUp::DEFAULT
+    };
+    for (set_up, looks_complete) in [(SetUp::DEFAULT, true), (http_1_1, false)] {
+        let nginx = Nginx::start(set_up, &[replica::start().await]).await;
+        let upload = client().post(format!("http://{}/cut", nginx.address()));
+        let mut tally = Tally::new();
+        count_response(&mut tally, upload.body(vec![b'x'; 60_000])).await;
+        assert_eq!(tally == only(200, 1), looks_complete, "{tally:?}");
     }
 }
 

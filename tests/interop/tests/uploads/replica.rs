@@ -1,6 +1,7 @@
 //! A server whose routes reject requests without reading their bodies.
 
 use std::future::pending;
+use std::io;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -10,13 +11,14 @@ use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{BoxError, Router};
-use futures::poll;
+use futures::{StreamExt as _, poll, stream};
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::http::{DrainBodyLayer, route};
 use mainstay::rate::{Rate, RateLayer};
 use mainstay::stack::Stack;
 use tokio::net::TcpListener;
+use tokio::task::yield_now;
 use tower::ServiceExt as _;
 
 /// Each path that rejects uploads, and its status.
@@ -39,12 +41,23 @@ pub(crate) async fn start() -> SocketAddr {
 
 async fn read(_body: Bytes) {}
 
+/// Returns a body that fails after hyper has sent its first part.
+async fn cut_response() -> Body {
+    let first = stream::once(async { Ok("first part") });
+    let failure = stream::once(async {
+        yield_now().await;
+        Err(io::Error::other("the source has failed"))
+    });
+    Body::from_stream(first.chain(failure))
+}
+
 async fn app() -> Result<Router, BoxError> {
     let opens_at_once = BreakerConfig::textbook(HOUR).consecutive_failures(NonZeroU32::new(1));
     let breaker = route(BreakerLayer::http("stock", opens_at_once)?);
     let fails = async || StatusCode::INTERNAL_SERVER_ERROR;
     Ok(Router::new()
         .route("/orders", post(read))
+        .route("/cut", post(cut_response))
         .route("/stock", get(fails).layer(breaker))
         .route("/private", post(async || StatusCode::UNAUTHORIZED))
         .route("/small", post(read).layer(DefaultBodyLimit::max(1000)))
