@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
-use mainstay_store_tests::postgres;
+use mainstay_store_tests::{Stopwatch, postgres};
 use tokio::time::{sleep, timeout};
 
 use shop::{Call, DRIVERS, Driver, POOL_SIZE, Setup, Shop, paced, status, statuses};
@@ -136,20 +136,21 @@ async fn restart_fails_no_more_orders_than_without_a_stack() {
         assert_eq!(status(shop.order(100, "tea")).await, 200, "{shop}");
     }
 
+    // The server is down for 4 s. The retries alone would not save this many orders.
     engine.server.kill();
-    let order = async |shop: &Shop| paced(30, 100, |id| shop.order(id, id % 10)).await;
+    let order = async |shop: &Shop| paced(80, 50, |id| shop.order(id, id % 10)).await;
     let orders = join_all(shops.iter().map(order)).await;
     let mut waiting = Vec::new();
     for (shop, orders) in shops.iter().zip(orders) {
         match shop.driver {
             Driver::Sqlx => waiting.push((shop, orders)),
-            Driver::Deadpool => assert_eq!(statuses(orders).await, [500; 30], "{shop}"),
+            Driver::Deadpool => assert_eq!(statuses(orders).await, [500; 80], "{shop}"),
         }
     }
     engine.server.restart().await;
 
     for (shop, orders) in waiting {
-        assert_eq!(statuses(orders).await, [200; 30], "{shop}");
+        assert_eq!(statuses(orders).await, [200; 80], "{shop}");
     }
     for shop in &shops {
         shop.audit().await; // It waits for the server.
@@ -218,7 +219,10 @@ async fn idle_connection_goes_silent(server: SocketAddr, driver: Driver, setup: 
 
     // Without a stack, the result depends on whether that task has finished.
     if setup == Setup::Page {
+        let stopwatch = Stopwatch::start();
         assert_eq!(status(shop.order(2, "tea")).await, 200, "{shop}");
+        // A test without a limit would take the whole wait of 10 s.
+        assert!(stopwatch.elapsed() < Duration::from_secs(5), "{shop}");
     }
     shop.audit().await;
 }

@@ -59,7 +59,7 @@ async fn warm_up(shop: &Shop) {
 /// The replies to some calls. A call that hangs has none.
 struct Replies {
     calls: usize,
-    replies: Vec<Reply>,
+    received: Vec<Reply>,
 }
 
 impl Replies {
@@ -68,12 +68,12 @@ impl Replies {
         let ended = join_all(calls.into_iter().map(|call| timeout_at(end, call))).await;
         Self {
             calls: ended.len(),
-            replies: ended.into_iter().flatten().map(Result::unwrap).collect(),
+            received: ended.into_iter().flatten().map(Result::unwrap).collect(),
         }
     }
 
     fn successes(&self) -> impl Iterator<Item = Duration> {
-        let successes = self.replies.iter().filter(|reply| reply.status == 200);
+        let successes = self.received.iter().filter(|reply| reply.status == 200);
         successes.map(|reply| reply.latency)
     }
 
@@ -93,7 +93,7 @@ impl Replies {
     }
 
     fn slowest(&self) -> String {
-        let latencies = self.replies.iter().map(|reply| reply.latency);
+        let latencies = self.received.iter().map(|reply| reply.latency);
         seconds(latencies.max().unwrap())
     }
 }
