@@ -24,6 +24,9 @@ pub(crate) const CONCURRENCY: u32 = 8;
 /// The time after which another consumer continues the payment of a crashed consumer.
 const LEASE: Duration = Duration::from_secs(5);
 
+/// Longer than a new connection of 5 s and two statements of 2 s, which the database limits itself.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The ledger with its layers, as the type of a field.
 pub(crate) type Payments = BoxCloneSyncService<Payment, Receipt, Error<LedgerError>>;
 
@@ -38,15 +41,17 @@ pub(crate) fn around(ledger: Ledger, registry: &Registry) -> Result<Payments, Co
     let once = IdempotencyLayer::new("payments", config, keys, RECORDS, store)?;
     registry.add("payments", [once.handle().into()]); // lets the shutdown wait for running payments
 
+    // After a timeout the query may still run, so a retry would take a second connection.
+    let retry = RetryConfig::default().retry_timeouts(false);
     let capacity = BulkheadConfig::default().concurrency(CONCURRENCY);
     let service = ServiceBuilder::new()
         .layer(TraceServerLayer::new("payments"))
         // Outside the retry, so that all attempts for a message run under one claim of its key.
         .layer(once.single_tenant())
-        .layer(RetryLayer::new("ledger", RetryConfig::default())?.classify(classify))
+        .layer(RetryLayer::new("ledger", retry)?.classify(classify))
         .layer(BulkheadLayer::new("ledger", capacity)?)
         .layer(BreakerLayer::new("ledger", BreakerConfig::default())?.classify(classify))
-        .layer(TimeoutLayer::new("ledger", Duration::from_secs(2))?)
+        .layer(TimeoutLayer::new("ledger", TIMEOUT)?)
         // Turns `LedgerError` into `Error<LedgerError>`, which can also hold a layer's rejection.
         .layer(mainstay::error::layer())
         .service_fn(move |payment| ledger.clone().book(payment));

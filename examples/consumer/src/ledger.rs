@@ -3,11 +3,11 @@
 use std::fmt;
 use std::time::Duration;
 
-use deadpool_postgres::{Manager, Pool, Runtime};
+use deadpool_postgres::{BuildError, Manager, Pool, Runtime};
 use mainstay::idempotency::{Claim, Execution, RecordValue, Stored};
 use mainstay::trace::TraceContext;
 use mainstay_postgres::{Database, PostgresStore};
-use tokio_postgres::NoTls;
+use tokio_postgres::{Config, NoTls};
 use tower::BoxError;
 
 use crate::payment::{Payment, Receipt};
@@ -62,20 +62,15 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(crate) async fn connect(url: &str) -> Result<Self, BoxError> {
-        let pool = Pool::builder(Manager::new(url.parse()?, NoTls))
-            .max_size(CONNECTIONS)
-            .runtime(Runtime::Tokio1)
-            .create_timeout(Some(Duration::from_secs(5)))
-            .build()?;
-        let database = Database::new(pool.clone());
-        database.migrate().await?;
-        // The lock lets several consumers start at once.
-        let schema = concat!(
-            "SELECT pg_advisory_xact_lock(1);",
-            include_str!("../schema.sql")
-        );
-        pool.get().await?.batch_execute(schema).await?;
-        let keys = PostgresStore::new(&database);
+        let mut server: Config = url.parse()?;
+        // A migration may take long, or wait for that of another consumer. So it has no time limit.
+        migrate(new_pool(server.clone())?).await?;
+
+        // A timeout does not stop a query. Only the database can.
+        let own_options = server.get_options().unwrap_or_default();
+        server.options(format!("-c statement_timeout=2s {own_options}"));
+        let pool = new_pool(server)?;
+        let keys = PostgresStore::new(&Database::new(pool.clone()));
         Ok(Self { pool, keys })
     }
 
@@ -129,4 +124,22 @@ impl Ledger {
             _ => Err("the key has no receipt".into()),
         }
     }
+}
+
+fn new_pool(server: Config) -> Result<Pool, BuildError> {
+    Pool::builder(Manager::new(server, NoTls))
+        .max_size(CONNECTIONS)
+        .runtime(Runtime::Tokio1)
+        .create_timeout(Some(Duration::from_secs(5)))
+        .build()
+}
+
+async fn migrate(pool: Pool) -> Result<(), BoxError> {
+    Database::new(pool.clone()).migrate().await?;
+    // The lock lets several consumers start at once.
+    let schema = concat!(
+        "SELECT pg_advisory_xact_lock(1);",
+        include_str!("../schema.sql")
+    );
+    Ok(pool.get().await?.batch_execute(schema).await?)
 }

@@ -267,3 +267,24 @@ async fn payments_wait_for_a_database_that_is_down() {
         world.log()
     );
 }
+
+#[tokio::test]
+async fn locked_table_leaves_no_query_behind() {
+    let world = World::start().await;
+    let (locker, database) = (world.connect().await, world.connect().await);
+    let lock = "BEGIN; LOCK TABLE entries";
+    locker.batch_execute(lock).await.unwrap();
+    world
+        .publish(HeaderMap::new(), payment("first", "acme", 1))
+        .await;
+    let has_given_up = async || world.log().contains("delivering later");
+    world.until("all attempts have failed", has_given_up).await;
+
+    // The attempts have taken 6 s, so the query of the first one would be older than this.
+    let old_queries = "SELECT FROM pg_stat_activity
+        WHERE wait_event_type = 'Lock' AND query_start < now() - interval '5 s'";
+    assert!(database.query(old_queries, &[]).await.unwrap().is_empty());
+    locker.batch_execute("COMMIT").await.unwrap();
+    world.settled().await;
+    assert_eq!(booked(&database).await, 1);
+}
