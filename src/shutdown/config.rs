@@ -45,7 +45,7 @@ impl ShutdownConfig {
 
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
         if self.limit.is_zero() {
-            return Err(ConfigError::new("limit", "0s", "above zero"));
+            return Err(ConfigError::duration("limit", self.limit, "above zero"));
         }
         match self.notice {
             Some(notice) if notice >= self.time_until_workers_stop() => {
