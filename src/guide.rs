@@ -394,6 +394,7 @@ pub mod caching {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
+    doc = "[databases.md]: crate::guide::databases",
     doc = "[examples/README.md]: crate::guide::elsewhere#examples-readme-md",
     doc = "[first-steps.md]: crate::guide::first_steps",
     doc = "[first-steps.md#when-the-lock-is-lost]: crate::guide::first_steps#when-the-lock-is-lost",
@@ -409,6 +410,7 @@ pub mod caching {}
     doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
     doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
+    doc = "[servers.md#behind-nginx]: crate::guide::servers#behind-nginx",
     doc = "[stability.md]: crate::guide::stability",
     doc = "[upgrading.md]: crate::guide::upgrading",
     doc = "[upgrading.md#defaults-before-011]: crate::guide::upgrading#defaults-before-011",
@@ -419,6 +421,7 @@ pub mod caching {}
     doc = "[upgrading.md#from-0115]: crate::guide::upgrading#from-0115",
     doc = "[upgrading.md#from-0116]: crate::guide::upgrading#from-0116",
     doc = "[upgrading.md#from-0117]: crate::guide::upgrading#from-0117",
+    doc = "[upgrading.md#from-0118]: crate::guide::upgrading#from-0118",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
