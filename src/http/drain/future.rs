@@ -43,7 +43,8 @@ pub struct DrainBodyFuture<F, R> {
 enum Stage<F, R> {
     Called(#[pin] F),
     Delayed {
-        response: Option<Response<R>>,
+        /// A delay is rare, so the box keeps the future of every other call small.
+        response: Option<Box<Response<R>>>,
         drain: JoinHandle<DrainEnd>,
         #[pin]
         timer: Timer,
@@ -95,7 +96,7 @@ where
                 }
             };
             this.stage.set(Stage::Delayed {
-                response: Some(response),
+                response: Some(Box::new(response)),
                 drain,
                 timer: Timer::armed(LAYER, time::after(time::now(), delay)),
             });
@@ -118,7 +119,7 @@ where
         if !matches!(end, Poll::Ready(Ok(DrainEnd::Drained))) {
             announce_close(&mut response);
         }
-        Poll::Ready(Ok(response))
+        Poll::Ready(Ok(*response))
     }
 }
 
