@@ -102,6 +102,26 @@ async fn changing_votes_leave_warnings_for_a_later_error() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn missing_majority_is_logged_after_the_same_error_alone() {
+    let events = Events::capture();
+    let (election, links) = election();
+    links[1].set(Behaviour::Abstains);
+    links[2].set(Behaviour::Fails);
+    let campaign = tokio::spawn(async move { election.campaign().await });
+    sleep(TTL + TTL / 20).await;
+    links[1].set(Behaviour::Fails);
+    sleep(10 * TTL).await;
+    campaign.abort();
+
+    let warnings = events.warnings_with("lease unavailable");
+    let names_majority: Vec<_> = warnings
+        .iter()
+        .map(|it| it.contains("no majority"))
+        .collect();
+    assert_eq!(names_majority, [false, true], "{warnings:#?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn vote_against_a_renewal_is_not_a_failed_request() {
     let (election, links) = election();
     let events = Events::capture();
