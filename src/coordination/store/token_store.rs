@@ -35,6 +35,9 @@ impl TokenRecord {
 ///
 /// If the data is lost, the acceptor or gate that used this store must not continue under its old
 /// identity.
+///
+/// **Keep passwords and rows out of the store's errors.** The fencing layer does not log their
+/// texts, but an election does if its seal or its acceptor fails.
 pub trait TokenStore: Debug + Send + Sync + 'static {
     /// Returns the stored record, or `None` before the first term. Does not block.
     fn load(&self) -> Option<TokenRecord>;
