@@ -59,8 +59,9 @@ WITH_TESTS = VERSIONS[-2:]
 # These come from the released commit, if it has them. Some tests read a page.
 TAKEN = re.compile(
     r"examples/(?!\w+/Cargo\.)|tests/(?!\w+/Cargo\.)|docs/(settings\.toml|stacks\.)"
-    r"|docs/(caching|clients|coordination|first-steps|recipes|scheduled-jobs|tracing)\.md|stores/\w+/README\.md"
-    r"|crates/saga/README\.md|interop/src/|(stores|crates)/[^/]+/(tests|examples)/|stores/(kit|examples)/src/"
+    r"|docs/(breaker|caching|clients|coordination|first-steps|recipes|retry|scheduled-jobs|tracing)\.md"
+    r"|stores/\w+/README\.md|crates/saga/README\.md"
+    r"|interop/src/|(stores|crates)/[^/]+/(tests|examples)/|stores/(kit|examples)/src/"
 )
 # `lints` (`house` until 0.1.6) reads the sources, and `compile_fail` the messages of the compiler. `cost` measures one
 # of our examples. `examples` starts a build of its own.
