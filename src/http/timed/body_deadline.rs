@@ -10,7 +10,7 @@ use crate::deadline::Cover;
 use crate::telemetry::CallGuard;
 use crate::value::Name;
 
-use super::body_metrics::BodyMetrics;
+use super::layer_state::BodyLayerState;
 use super::{BodyLimits, TimedBody};
 
 /// A body deadline: ends a response body with an error when the deadline passes, even while the
@@ -20,7 +20,7 @@ use super::{BodyLimits, TimedBody};
 /// the client and the server, so give the two layers different names.
 #[derive(Clone, Debug)]
 pub struct CoverBody {
-    metrics: Arc<BodyMetrics>,
+    state: Arc<BodyLayerState>,
 }
 
 impl CoverBody {
@@ -28,7 +28,7 @@ impl CoverBody {
     /// deadline layer.
     pub fn new(name: impl Into<Name>) -> Self {
         Self {
-            metrics: Arc::new(BodyMetrics::new("body_deadline", name.into())),
+            state: Arc::new(BodyLayerState::new("body_deadline", name.into())),
         }
     }
 
@@ -51,7 +51,7 @@ impl<B: Body> Cover<http::Response<B>> for CoverBody {
     fn cover(&self, response: http::Response<B>, deadline: Deadline) -> Self::Response {
         let limits = BodyLimits::until(deadline);
         let response = crate::http::limit_permits(response, &limits);
-        let call_guard = CallGuard::new(&self.metrics);
+        let call_guard = CallGuard::new(&self.state);
         response.map(|body| TimedBody::counted(body, limits, call_guard))
     }
 

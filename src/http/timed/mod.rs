@@ -3,9 +3,9 @@
 mod body;
 #[cfg(feature = "deadline")]
 mod body_deadline;
-mod body_metrics;
 mod config;
 mod layer;
+mod layer_state;
 mod limited_body;
 mod policy;
 mod service;
@@ -17,5 +17,5 @@ pub use config::{BodyLimits, BodyTimeoutConfig};
 pub use layer::{BodyTimeoutHandle, BodyTimeoutLayer};
 pub use service::{BodyTimeout, BodyTimeoutFuture};
 
-pub(crate) use body_metrics::BodyMetrics;
+pub(crate) use layer_state::BodyLayerState;
 pub(crate) use limited_body::{BodyError, LimitedBody};
