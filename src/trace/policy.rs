@@ -243,7 +243,7 @@ mod tests {
             assert!(!received.is_in_request);
             let context = received.context;
             assert_ne!(context.span_id(), peer.span_id());
-            assert_eq!(context.flags().bits(), 0b10);
+            assert_eq!(context.flags().bits(), 0b00);
             assert_eq!(context.state().as_str(), state);
 
             let unknown = |_: &TraceContext, replaced: Option<&TraceContext>| replaced.is_none();
