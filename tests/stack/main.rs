@@ -13,6 +13,7 @@ mod defaults;
 mod dependent_ranges;
 mod dry_run;
 mod dry_run_comparison;
+mod durations;
 mod effects;
 mod effects_of_files;
 mod every_layer;
