@@ -15,15 +15,15 @@ use tokio::task::JoinHandle;
 use crate::time::{self, Timer};
 
 use super::LAYER;
-use super::body::LongRest;
-use super::task::DrainEnd;
+use super::body::LargeRemainder;
+use super::task::{DrainEnd, IDLE_MAX};
 
 /// The longest delay of a response. A stalled drain ends after the same time.
-const DELAY_MAX: Duration = Duration::from_millis(500);
+const DELAY_MAX: Duration = IDLE_MAX;
 
-/// The longest wait for the end of a chunked body that the handler has read. axum's `Multipart`
-/// stops before the last chunk, so each healthy upload would otherwise close its connection. That
-/// chunk has usually arrived, so this covers only the switch between two tasks.
+/// The longest wait for the end of a chunked body. A handler may ignore a small body, and axum's
+/// `Multipart` stops before the last chunk. Each such call would otherwise close its connection.
+/// The end has usually arrived, so this covers only the switch between two tasks.
 const LAST_CHUNK_WAIT: Duration = Duration::from_millis(5);
 
 /// The response future of a [`DrainBody`](super::DrainBody).
@@ -36,7 +36,7 @@ pub struct DrainBodyFuture<F, R> {
     stage: Stage<F, R>,
     version: Version,
     /// `None` if the body needs no drain, or is short.
-    long_rest: Option<oneshot::Receiver<LongRest>>,
+    large_remainder: Option<oneshot::Receiver<LargeRemainder>>,
 }
 
 #[pin_project(project = StageProjection)]
@@ -56,12 +56,12 @@ impl<F, R> DrainBodyFuture<F, R> {
     pub(super) const fn new(
         inner: F,
         version: Version,
-        long_rest: Option<oneshot::Receiver<LongRest>>,
+        large_remainder: Option<oneshot::Receiver<LargeRemainder>>,
     ) -> Self {
         Self {
             stage: Stage::Called(inner),
             version,
-            long_rest,
+            large_remainder,
         }
     }
 }
@@ -79,17 +79,20 @@ where
             let result = ready!(inner.poll(cx));
             // The inner future may still own the body, so it is dropped before the report is read.
             this.stage.set(Stage::Ended);
-            let report = this.long_rest.as_mut().map(oneshot::Receiver::try_recv);
-            let Some(Ok(rest)) = report else {
+            let report = this
+                .large_remainder
+                .as_mut()
+                .map(oneshot::Receiver::try_recv);
+            let Some(Ok(remainder)) = report else {
                 return Poll::Ready(result);
             };
             let mut response = result?;
-            let (drain, delay) = match rest.drain {
+            let (drain, delay) = match remainder.drain {
                 Some(drain) if ends_by_close(*this.version, &response) => {
                     announce_close(&mut response);
                     (drain, DELAY_MAX)
                 }
-                Some(drain) if rest.may_be_empty => (drain, LAST_CHUNK_WAIT),
+                Some(drain) if remainder.may_be_empty => (drain, LAST_CHUNK_WAIT),
                 _ => {
                     announce_close(&mut response);
                     return Poll::Ready(Ok(response));

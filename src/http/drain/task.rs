@@ -25,10 +25,10 @@ const BYTES_MAX: usize = 16 * 1024 * 1024;
 const TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The longest wait for data, so that a stalled upload releases its connection before `TIME_MAX`.
-const IDLE_MAX: Duration = Duration::from_millis(500);
+pub(super) const IDLE_MAX: Duration = Duration::from_millis(500);
 
-/// nginx reads the response only when its write blocks or ends. Without a pause between the last
-/// read and the close, 12 of 15 uploads of 40 MB got a 502.
+/// nginx reads the response only when its write blocks or ends. Without this pause, it gets a
+/// broken pipe first, and responds with 502.
 const PAUSE_AFTER_BYTES_MAX: Duration = Duration::from_millis(500);
 
 /// The limit and the counters that the services of one layer share.

@@ -109,6 +109,20 @@ async fn connection_is_reused_if_only_the_last_chunk_is_unread() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn connection_is_reused_after_a_small_unread_chunked_body() {
+    let mut client = start_post(draining(rejecting()), "transfer-encoding: chunked").await;
+    let start = Instant::now();
+    for _ in 0..100 {
+        client.write_all(b"3\r\ntea\r\n0\r\n\r\n").await.unwrap();
+        let head = read_head(&mut client).await;
+        assert!(head.starts_with("HTTP/1.1 401"), "{head}");
+        assert!(!head.contains("connection: close"), "{head}");
+        send_head(&mut client, "transfer-encoding: chunked").await;
+    }
+    assert_eq!(start.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
 async fn rejection_does_not_ask_for_the_body() {
     let headers = "content-length: 900000\r\nexpect: 100-continue";
     let mut client = start_post(draining(rejecting()), headers).await;

@@ -50,18 +50,25 @@ async fn part_that_was_read_does_not_count_for_the_close() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn read_chunked_body_closes_only_if_its_end_is_late() {
-    for (end_after, closes, delay) in [(0, false, 0), (4, false, 4), (6, true, 5)] {
-        let (client, request) = upload(None);
-        client.send(LONG);
-        tokio::spawn(async move {
-            sleep(end_after * MS).await;
-            drop(client);
-        });
-        let start = Instant::now();
-        let response = call(&DrainBodyLayer::new(), request, read_one_frame).await;
-        assert_eq!(announces_close(&response), closes, "{end_after}");
-        assert_eq!(start.elapsed(), delay * MS);
+async fn chunked_body_closes_only_if_its_end_is_late() {
+    let layer = DrainBodyLayer::new();
+    for is_read in [true, false] {
+        for (end_after, closes, delay) in [(0, false, 0), (4, false, 4), (6, true, 5)] {
+            let (client, request) = upload(None);
+            client.send(LONG);
+            tokio::spawn(async move {
+                sleep(end_after * MS).await;
+                drop(client);
+            });
+            let start = Instant::now();
+            let response = if is_read {
+                call(&layer, request, read_one_frame).await
+            } else {
+                reject(&layer, request).await
+            };
+            assert_eq!(announces_close(&response), closes, "{is_read} {end_after}");
+            assert_eq!(start.elapsed(), delay * MS);
+        }
     }
 }
 
