@@ -291,17 +291,11 @@ fn message(transition: Transition) -> &'static str {
 fn notes_on_opening(transition: Transition, stats: CallStats) -> String {
     let mut notes = String::new();
     if stats.counts.calls > 0 {
-        notes.push_str(
-            "; the breaker counts attempts, so a call that an outer layer retries can count \
-             several times",
-        );
+        notes.push_str("; the counts include retries");
     }
     // Without a duration, no probe is sent.
     if transition.opened.is_some_and(|it| it.duration.is_some()) {
-        notes.push_str(
-            "; the circuit stays open until a probe succeeds, unless another sign of recovery, the \
-             expiry of its failures or a handle closes it",
-        );
+        notes.push_str("; probes then test the service until it recovers");
     }
     notes
 }

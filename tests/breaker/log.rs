@@ -39,9 +39,8 @@ async fn outage_logs_its_cause_and_its_cost() {
     steady(&service, 1, |_| Act::answer()).await;
     let expected = [
         "circuit opened: epoch 1: failure_ratio, for 200ms; 20 of 20 calls failed; \
-         last failure: failed; the breaker counts attempts, so a call that an outer layer retries \
-         can count several times; the circuit stays open until a probe succeeds, unless another \
-         sign of recovery, the expiry of its failures or a handle closes it",
+         last failure: failed; the counts include retries; \
+         probes then test the service until it recovers",
         "circuit closed: epoch 599: after 59.8s, 2691 rejected and 318 failed calls",
     ];
     assert_eq!(shown(&events), expected);

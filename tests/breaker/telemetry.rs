@@ -250,9 +250,7 @@ async fn each_transition_logs_one_event_with_cause_and_duration() {
         (
             "circuit opened",
             "epoch 1: failure_ratio, for 5s; 20 of 20 calls failed; last failure: failed; \
-             the breaker counts attempts, so a call that an outer layer retries can count several \
-             times; the circuit stays open until a probe succeeds, unless another sign of \
-             recovery, the expiry of its failures or a handle closes it",
+             the counts include retries; probes then test the service until it recovers",
         ),
         ("circuit half open", "epoch 2"),
         (

@@ -10,8 +10,8 @@ use tower::{BoxError, Layer as _, service_fn};
 use crate::fixtures::{assert_logged, lines, name, send};
 use crate::support::{Events, SECOND};
 
-const COUNTS_ATTEMPTS: &str = "the breaker counts attempts";
-const STAYS_OPEN: &str = "the circuit stays open until a probe succeeds";
+const COUNTS_ATTEMPTS: &str = "the counts include retries";
+const STAYS_OPEN: &str = "probes then test the service until it recovers";
 
 async fn respond(works: bool) -> Result<(), BoxError> {
     if works { Ok(()) } else { Err("down".into()) }
