@@ -101,7 +101,7 @@ impl RegisterConfig {
             ("repair_interval", self.repair_interval),
         ];
         match times.into_iter().find(|(_, time)| time.is_zero()) {
-            Some((field, _)) => Err(ConfigError::new(field, "0 s", "above zero")),
+            Some((field, time)) => Err(ConfigError::new(field, format!("{time:?}"), "above zero")),
             None => Ok((read, write)),
         }
     }

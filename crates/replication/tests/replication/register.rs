@@ -219,7 +219,7 @@ fn settings_out_of_range_are_errors() {
         build(config().read(1)),
         "read + write is 1 + 2 with 3 replicas",
     );
-    assert_fails(build(config().timeout(Duration::ZERO)), "timeout is 0 s");
+    assert_fails(build(config().timeout(Duration::ZERO)), "timeout is 0ns");
     assert_fails(
         build(config().repair_interval(Duration::ZERO)),
         "repair_interval",
