@@ -1,8 +1,10 @@
-//! The cause of a failure, in a form that is safe to log. This file has both rules for quoting an
-//! error:
+//! Decides how a log line quotes the error of a call:
 //!
 //! - `Display for Cause` quotes every error, without secrets. The text can still contain a row.
 //! - [`Cause::without_data`] quotes only errors whose text cannot contain the user's data.
+//!
+//! Warnings about a store use [`Causes`] instead. They quote the whole error chain, without the
+//! secrets of URLs. The fencing layer has its own rule, in its `explanation.rs`.
 
 use std::any::type_name;
 use std::error::Error as StdError;

@@ -1,5 +1,6 @@
 //! A layer that puts the fencing gate in front of a service.
 
+mod explanation;
 mod future;
 mod layer;
 mod service;
