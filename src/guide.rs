@@ -481,6 +481,10 @@ pub mod changelog {}
 #[cfg_attr(doc, doc = include_str!("../docs/clients.md"))]
 pub mod clients {}
 
+// `tests/consumers` runs the code of this page.
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/consumers.md"))]
+pub mod consumers {}
+
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",

@@ -275,7 +275,7 @@
 //! | Metric | Meaning |
 //! |---|---|
 //! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="breaker"`. `outcome` is `error` for an error, and for a response that the classifier calls a failure |
-//! | `mainstay_call_duration_seconds` | histogram, only if the layer's [name](crate::Name::timed) is `timed()`: time until the response, for calls that were not cancelled |
+//! | `mainstay_call_duration_seconds` | histogram, only for [a stack's outermost layer or a timed name](crate::telemetry): time until the response, for calls that were not cancelled |
 //! | `mainstay_breaker_state{state}` | gauge: 1 for the current state, 0 for the others |
 //! | `mainstay_breaker_transitions_total{to}` | transitions, by the new state |
 //! | `mainstay_breaker_stale_total` | results that came too late to count |

@@ -98,6 +98,7 @@
 //! use mainstay::stack::Stack;
 //!
 //! let limit = BulkheadConfig::default().adaptive(true).queue(50);
+//! // The stack also has a timeout of 30 s.
 //! let api = Stack::server("api").bulkhead(limit).build()?;
 //! # drop(api);
 //! # Ok::<(), mainstay::ConfigError>(())
@@ -265,7 +266,7 @@
 //! | Metric | Meaning |
 //! |---|---|
 //! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="bulkhead"`; `outcome` is `error` only if the inner service returned an error |
-//! | `mainstay_call_duration_seconds` | histogram, only if the layer's [name](crate::Name::timed) is `timed()`: duration of calls that were not cancelled, including their wait |
+//! | `mainstay_call_duration_seconds` | histogram, only for [a stack's outermost layer or a timed name](crate::telemetry): duration of calls that were not cancelled, including their wait |
 //! | `mainstay_bulkhead_in_flight` | gauge: calls that hold a permit, except those that still count as waiting |
 //! | `mainstay_bulkhead_limit` | gauge: the adaptive limit, or 0 if the limit is fixed |
 //! | `mainstay_bulkhead_permits` | gauge: the limit, fixed or adaptive, also while the layer is off. Divide the calls in flight by it for the saturation |

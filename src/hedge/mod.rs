@@ -13,6 +13,7 @@
 //! use mainstay::hedge::HedgeConfig;
 //! use mainstay::stack::Stack;
 //!
+//! // The stack also has retries, a timeout of 30 s, a circuit breaker and a bulkhead.
 //! let search = Stack::client("search").hedge(HedgeConfig::default()).build()?;
 //! # drop(search);
 //! # Ok::<(), mainstay::ConfigError>(())

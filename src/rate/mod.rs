@@ -189,7 +189,7 @@
 //! | Metric | Meaning |
 //! |---|---|
 //! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="rate"` |
-//! | `mainstay_call_duration_seconds` | histogram, only if the layer's [name](crate::Name::timed) is `timed()`: duration of calls that passed, including their wait |
+//! | `mainstay_call_duration_seconds` | histogram, only for [a stack's outermost layer or a timed name](crate::telemetry): duration of calls that passed, including their wait |
 //! | `mainstay_trial_rejections_total` | calls that a dry run would have rejected, by `kind` |
 //! | `mainstay_rate_waiting` | gauge: calls that wait for their turn |
 //! | `mainstay_rate_local_total` | calls of a shared limit that were decided without the store, because it failed or was late |

@@ -35,7 +35,7 @@ use super::text::Text;
 /// use mainstay::status::Check;
 /// use std::time::Duration;
 ///
-/// let disk = Check::essential(async || tokio::fs::metadata(".").await)
+/// let disk = Check::informative(async || tokio::fs::metadata(".").await)
 ///     .timeout(Duration::from_secs(3))?
 ///     .period(Duration::from_secs(30))?;
 /// # Ok::<(), mainstay::ConfigError>(())
@@ -57,8 +57,10 @@ const STARTING_PERIOD: Duration = Duration::from_secs(1);
 impl Check {
     /// The instance is not ready while the check fails.
     ///
-    /// Use it for a resource of this instance alone, such as a local file or a warm cache. If all
-    /// instances share the dependency, all of them leave service together.
+    /// Use it for a resource of this instance alone, such as a warm cache. If all instances share
+    /// the dependency, all of them leave service together.
+    ///
+    /// Do not use it with `tokio::fs`, whose calls wait while all blocking threads are busy.
     pub fn essential<F, T, E>(check: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<T, E>> + Send + 'static,

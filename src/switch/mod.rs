@@ -13,7 +13,8 @@
 //! # #[tokio::main(flavor = "current_thread", start_paused = true)]
 //! # async fn main() -> Result<(), tower::BoxError> {
 //! let switch = Switch::new("offers", true);
-//! let offers = Stack::plain_client("offers").switch(switch.layer()).build()?;
+//! // The stack also has a timeout of 30 s, a circuit breaker and a bulkhead.
+//! let offers = Stack::plain_client("offers").switch(switch.layer()).without_retry().build()?;
 //!
 //! switch.reconfigure(false)?;
 //! let error = offers.run(|| async { Ok::<_, std::io::Error>("tea") }).await.unwrap_err();

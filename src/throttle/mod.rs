@@ -12,6 +12,7 @@
 //! use mainstay::stack::Stack;
 //! use mainstay::throttle::ThrottleConfig;
 //!
+//! // The stack also has retries, a timeout of 30 s, a circuit breaker and a bulkhead.
 //! let stock = Stack::client("stock").throttle(ThrottleConfig::default()).build()?;
 //! # drop(stock);
 //! # Ok::<(), mainstay::ConfigError>(())

@@ -10,6 +10,9 @@ use crate::coordination::{FencingGate, FencingToken, GateError};
 ///
 /// Implemented for a [`FencingGate`] in this process, and for closures, which can reach a resource
 /// elsewhere. A seal that panics ends the election.
+///
+/// **Keep passwords and rows out of the seal's errors.** The election logs their texts,
+/// and removes only the secrets of URLs.
 pub trait Seal: Send + Sync + 'static {
     /// Seals the resource for the term of `token`. Returns when no earlier term is admitted any
     /// more and no access of an earlier term is in progress.

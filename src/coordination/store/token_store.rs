@@ -37,7 +37,8 @@ impl TokenRecord {
 /// identity.
 ///
 /// **Keep passwords and rows out of the store's errors.** The fencing layer does not log their
-/// texts, but an election does if its seal or its acceptor fails.
+/// texts. An election logs them if the store of its `FencingGate` or of an acceptor fails, and
+/// removes only the secrets of URLs.
 pub trait TokenStore: Debug + Send + Sync + 'static {
     /// Returns the stored record, or `None` before the first term. Does not block.
     fn load(&self) -> Option<TokenRecord>;

@@ -39,6 +39,9 @@ impl fmt::Display for ReplicaId {
 ///
 /// A method may return data or confirm a write only when that data is durable. Each method is
 /// atomic, also if its future is dropped.
+///
+/// **Keep rows out of the errors.** Their texts are logged, and
+/// [`without_secrets`](mainstay::telemetry::without_secrets) does not remove personal data.
 pub trait ReplicaStore: Send + Sync + 'static {
     /// Returns the id of the replica.
     fn id(&self) -> ReplicaId;

@@ -27,6 +27,9 @@ pub(crate) const UNDO: &str = "the undo ";
 ///
 /// The provided methods are optional, and each names the cost of its default. [`check_all`] tests a
 /// log that implements them.
+///
+/// **Keep rows out of the errors.** Their texts are logged, and
+/// [`without_secrets`](mainstay::telemetry::without_secrets) does not remove personal data.
 pub trait SagaLog: Send + Sync + 'static {
     /// The error of all operations.
     type Error: Into<BoxError> + Send;

@@ -134,7 +134,7 @@ async fn cut_response_is_an_error_only_with_http_1_1() {
     }
 }
 
-/// The section "Behind nginx" of `docs/servers.md`.
+/// The section "Behind a proxy" of `docs/servers.md`.
 #[tokio::test]
 async fn open_circuit_ejects_replicas_only_if_nginx_counts_503() {
     let counts_503 = SetUp {
