@@ -1,6 +1,16 @@
-//! The ports of `docs/migrating.md`, beside the real reqwest-retry.
+//! The ports of `docs/migrating.md`, beside the libraries that they replace.
+
+/// Runs code from the page's text, which `build.rs` does not copy. Fails if the page differs.
+macro_rules! quoted {
+    ($($code:tt)*) => {{
+        static CHECK: std::sync::Once = std::sync::Once::new();
+        CHECK.call_once(|| crate::migrating::assert_on_page(stringify!($($code)*)));
+        $($code)*
+    }};
+}
 
 mod backend;
+mod situations;
 
 mod choices {
     mod tests;
@@ -24,6 +34,21 @@ mod middleware {
     mod tests;
 
     include!(concat!(env!("OUT_DIR"), "/migrating-reqwest-retry.rs"));
+}
+
+#[expect(dead_code, reason = "the page's `main` runs as a doctest")]
+#[expect(clippy::unused_async, reason = "the page's call is a stand-in")]
+mod function {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/migrating-backon.rs"));
+}
+
+#[expect(dead_code, reason = "the page's `main` runs as a doctest")]
+mod tower_layers {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/migrating-tower's-layers.rs"));
 }
 
 #[expect(dead_code, reason = "the page's `main` serves forever")]
@@ -62,6 +87,12 @@ mod breakers {
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Middleware};
 use reqwest_retry::{RetryTransientMiddleware, policies::ExponentialBackoff};
 
+fn assert_on_page(code: &str) {
+    let compact = |text: &str| text.split_whitespace().collect::<String>();
+    let page = compact(include_str!("../../../../docs/migrating.md"));
+    assert!(page.contains(&compact(code)), "the page lacks `{code}`");
+}
+
 fn client() -> reqwest::Client {
     reqwest::Client::builder().no_proxy().build().unwrap()
 }
@@ -72,6 +103,6 @@ fn client_with(middleware: impl Middleware) -> ClientWithMiddleware {
 
 /// reqwest-retry sleeps on tokio's clock, so it runs in virtual time too.
 fn old_client() -> ClientWithMiddleware {
-    let policy = ExponentialBackoff::builder().build_with_max_retries(3);
+    let policy = quoted!(ExponentialBackoff::builder().build_with_max_retries(3));
     client_with(RetryTransientMiddleware::new_with_policy(policy))
 }

@@ -3,10 +3,12 @@ use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::{future::pending, io};
 
 use axum::{Router, body::Body};
+use mainstay::breaker::BreakerLayer;
 use mainstay::stack::{FunctionStack, Stack};
-use tower::ServiceExt as _;
+use tower::{Layer as _, ServiceExt as _};
 
 use super::*;
+use crate::migrating::situations;
 use crate::ms;
 
 #[test]
@@ -46,4 +48,28 @@ async fn hang_under_deadlines_opens_with_either_remedy() {
     let ignoring = gobreaker.cancelled(Cancelled::Ignore);
     assert_eq!(hung_calls(ignoring.clone(), ms(1000)).await, 6);
     assert_eq!(hung_calls(ignoring, ms(30_000)).await, 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stack_has_the_results_and_runs_of_its_breaker_alone() {
+    let name = "api";
+    for situation in situations::COMMON {
+        for config in breakers().unwrap() {
+            let alone = (
+                BreakerLayer::new(name, config.clone()).unwrap(),
+                mainstay::error::layer(),
+            );
+            let stack = quoted!(
+                Stack::plain_client(name)
+                    .breaker(config)
+                    .without_retry()
+                    .without_bulkhead()
+                    .without_timeout()
+            );
+            let stack = stack.build().unwrap();
+            let before = situation.through(|inner| alone.layer(inner)).await;
+            let after = situation.through(|inner| stack.service(inner)).await;
+            after.assert_same_work(&before);
+        }
+    }
 }

@@ -6,6 +6,7 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::migrating::backend::{Backend, URL};
+use crate::migrating::situations::Situation;
 use crate::migrating::{client_with, old_client};
 use crate::ms;
 
@@ -124,4 +125,13 @@ async fn long_outage_multiplies_only_unlimited_retries() {
     assert!(patient.successes > 599.0);
     assert!(as_before.failed_requests > 2200.0);
     assert_alike(&as_before, &old);
+}
+
+#[tokio::test(start_paused = true)]
+async fn third_choice_lets_a_slow_call_finish() {
+    let [_, _, as_before] = choices().unwrap().map(client_with);
+    let get = async |url: &str, body| Ok(as_before.get(url).body(body).send().await.unwrap());
+    for situation in [Situation::SlowCall, Situation::SlowBody] {
+        assert_eq!(situation.over_http(&get).await.only_call(), ("200", 1));
+    }
 }

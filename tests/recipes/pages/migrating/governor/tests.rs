@@ -4,7 +4,7 @@ use axum::Router;
 use axum::extract::{ConnectInfo, Request};
 
 use super::protect;
-use crate::handlers::{request, routes, send, status_and_text};
+use crate::handlers::{request, routes, send, status_and_text, status_of_drained_upload};
 use crate::ms;
 
 fn from(peer: Option<&str>) -> Request {
@@ -51,4 +51,11 @@ async fn addresses_of_one_ipv6_network_share_a_limit() {
     assert_eq!(admitted(&app, Some("2001:db8:0:1::1")).await, 5);
     assert_eq!(admitted(&app, Some("2001:db8:0:ff::1")).await, 0);
     assert_eq!(admitted(&app, Some("2001:db8:0:100::1")).await, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn upload_above_the_limit_is_drained() {
+    let app = protect(routes()).unwrap();
+    admitted(&app, None).await;
+    assert_eq!(status_of_drained_upload(&app, "/ok").await, 429);
 }

@@ -1,0 +1,127 @@
+use std::future::{Ready, ready};
+
+use mainstay::Kind;
+use mainstay::quota::{QuotaConfig, QuotaLayer, Rate};
+use mainstay::retry::{RetryLayer, Unlimited};
+use tower::load_shed::error::Overloaded;
+use tower::retry::Policy;
+use tower::timeout::error::Elapsed;
+use tower::{Layer as _, ServiceBuilder};
+
+use super::*;
+use crate::migrating::situations::{self, Situation};
+use crate::ms;
+
+/// Translates an error as the page's table does.
+fn towers_error(error: Error<io::Error>) -> BoxError {
+    match error {
+        Error::Inner(error) => error.into(),
+        Error::Rejected(it) if it.kind() == Kind::Timeout => Elapsed::new().into(),
+        Error::Rejected(it) if it.kind() == Kind::BulkheadFull => Overloaded::new().into(),
+        other => other.into(),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn port_has_the_results_runs_and_times_of_tower() {
+    let old = quoted!(
+        ServiceBuilder::new()
+            .load_shed()
+            .concurrency_limit(64)
+            .timeout(Duration::from_secs(10))
+    );
+    for situation in situations::COMMON {
+        let before = situation.through(|inner| old.service(inner)).await;
+        let after = situation
+            .through(|inner| protect(inner).unwrap().map_err(towers_error))
+            .await;
+        after.assert_same_work(&before);
+        assert_eq!(after.elapsed, before.elapsed, "{situation:?}");
+        match situation {
+            Situation::SlowCall => assert_eq!(after.only_call(), ("request timed out", 1)),
+            Situation::Burst(_) => assert_eq!(after.runs.iter().sum::<u32>(), 64),
+            _ => assert!(after.runs.iter().all(|&runs| runs == 1)),
+        }
+    }
+}
+
+fn is_transient(error: &io::Error) -> bool {
+    error.kind() != io::ErrorKind::NotFound
+}
+
+#[derive(Clone)]
+struct Retries {
+    left: u32,
+}
+
+impl Policy<u32, u32, io::Error> for Retries {
+    type Future = Ready<()>;
+
+    fn retry(&mut self, _: &mut u32, result: &mut io::Result<u32>) -> Option<Ready<()>> {
+        self.left = self.left.checked_sub(1)?;
+        result.as_ref().is_err_and(is_transient).then(|| ready(()))
+    }
+
+    fn clone_request(&mut self, request: &u32) -> Option<u32> {
+        Some(*request)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_layer_has_the_results_and_runs_of_a_policy() -> Result<(), ConfigError> {
+    let name = "prices";
+    let attempts = 4;
+    let old = ServiceBuilder::new().retry(Retries { left: 3 });
+    for situation in situations::COMMON {
+        let retry = quoted!(
+            RetryLayer::new(name, attempts)?
+                .retry_if(is_transient)
+                .budget(Unlimited)
+        );
+        let port = (retry, mainstay::error::layer());
+        let before = situation.through(|inner| old.service(inner)).await;
+        let after = situation
+            .through(|inner| port.layer(inner).map_err(towers_error))
+            .await;
+        assert_eq!(before.runs, situation.runs_with_three_retries());
+        after.assert_same_work(&before);
+        if matches!(situation, Situation::LongOutage) {
+            assert!(
+                after.elapsed > before.elapsed,
+                "only the port has a backoff"
+            );
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn quota_delays_every_call_that_towers_limit_delays() {
+    let n: u32 = 10;
+    let period = ms(1000);
+    let old = ServiceBuilder::new()
+        .buffer(1024)
+        .rate_limit(n.into(), period);
+    for situation in situations::COMMON
+        .into_iter()
+        .chain([Situation::Burst(3000)])
+    {
+        let config = quoted!(
+            QuotaConfig::default()
+                .requests([Rate::new(n, period)])
+                .max_wait(Duration::MAX)
+                .queue(u32::MAX)
+        );
+        let port = (
+            QuotaLayer::new("prices", config).unwrap(),
+            mainstay::error::layer(),
+        );
+        let before = situation.through(|inner| old.service(inner)).await;
+        let after = situation
+            .through(|inner| port.layer(inner).map_err(towers_error))
+            .await;
+        after.assert_same_work(&before);
+        let difference = after.elapsed.abs_diff(before.elapsed);
+        assert!(difference <= period, "{situation:?}: {difference:?}");
+    }
+}
