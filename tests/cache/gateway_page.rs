@@ -2,7 +2,8 @@ use axum::http::{HeaderValue, StatusCode, Uri, Version, header, request::Parts};
 use axum::{Router, body::Body, extract::Request};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use mainstay::cache::{CacheConfig, CacheLayer};
-use mainstay::stack::Stack;
+use mainstay::{http::DrainBodyLayer, stack::Stack};
+use std::time::Duration;
 use tower::ServiceExt;
 
 /// List each header that the origin or an inner layer uses to choose a tenant's page.
@@ -46,19 +47,23 @@ fn forward(request: Request, origin: &str) -> Option<Request> {
 fn gateway(origin: String) -> Result<Router, mainstay::ConfigError> {
     let cache =
         CacheLayer::http("origin", CacheConfig::default())?.shared().scope(tenant);
+    let idle = Duration::from_secs(30); // the longest pause in an upload
     // A retry cannot copy axum's body without `replay_bodies`.
     let stack = Stack::client("origin")
         .replay_bodies()
         // Remove this line only if the origin checks idempotency keys.
         .map_retry(mainstay::retry::RetryLayer::ignore_keys)
+        .map_timeout(|layer| layer.while_uploading(idle).expect("above zero"))
+        .without_body_timeout() // allows quiet streams, but a stalled body has no limit
         .cache(cache)
         .build()?;
     let client = stack.service(Client::builder(TokioExecutor::new()).build_http());
-    Ok(Router::new().fallback(move |request: Request| async move {
+    let app = Router::new().fallback(move |request: Request| async move {
         let request = forward(request, &origin).ok_or(StatusCode::BAD_REQUEST)?;
         let mut response =
             client.oneshot(request).await.map_err(|_| StatusCode::BAD_GATEWAY)?;
         response.headers_mut().remove(header::CONNECTION);
         Ok::<_, StatusCode>(response.map(Body::new))
-    }))
+    });
+    Ok(app.layer(DrainBodyLayer::new()))
 }

@@ -12,12 +12,14 @@ const PAGES: [(&str, &str); 3] = [
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 8] = [
+const PAGES_BY_SECTION: [(&str, &str); 10] = [
     ("", "../../docs/recipes.md"),
+    ("batch-mode-", "../../docs/batch-mode.md"),
     ("clients-", "../../docs/clients.md"),
     ("first-steps-", "../../docs/first-steps.md"),
     ("grpc-", "../../docs/grpc.md"),
     ("migrating-", "../../docs/migrating.md"),
+    ("scheduled-jobs-", "../../docs/scheduled-jobs.md"),
     ("servers-", "../../docs/servers.md"),
     ("status-", "../../docs/status.md"),
     ("tracing-", "../../docs/tracing.md"),
@@ -32,6 +34,29 @@ const SAGA_CHANGES: [(&str, &str); 3] = [
         "tests::call_bank(&context).await?;",
     ),
     ("Shutdown::new(", "Shutdown::on(tests::signal(), "),
+    ("#[tokio::main]", ""),
+];
+
+const FALLBACK_PAGE: &str = "../../docs/degradation.md";
+
+/// Gives the program of a second service the test's servers, and secrets for the first service.
+const FALLBACK_CHANGES: [(&str, &str); 5] = [
+    (
+        "let client = reqwest::Client::new()",
+        "let client = tests::client_with_secret()",
+    ),
+    (
+        "reqwest::Client::new()",
+        "reqwest::Client::builder().no_proxy().build()?",
+    ),
+    (
+        r#"client.get("http://127.0.0.1:3000/rate")"#,
+        "tests::failing_request_with_secrets(&client).await",
+    ),
+    (
+        r#"http::Uri::from_static("http://127.0.0.1:3001/rate")"#,
+        "tests::second_uri()",
+    ),
     ("#[tokio::main]", ""),
 ];
 
@@ -51,17 +76,26 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     }
-    println!("cargo::rerun-if-changed={SAGA_PAGE}");
-    fs::write(folder.join("saga.rs"), first_saga_program()?)?;
+    let saga = changed_program(SAGA_PAGE, "# ", &SAGA_CHANGES)?;
+    fs::write(folder.join("saga.rs"), saga)?;
+    let fallback = changed_program(FALLBACK_PAGE, "### A second service", &FALLBACK_CHANGES)?;
+    fs::write(folder.join("second-service.rs"), fallback)?;
     Ok(())
 }
 
-fn first_saga_program() -> Result<String, Box<dyn Error>> {
-    let page = fs::read_to_string(SAGA_PAGE)?;
-    let mut program = code(page.split("\n## ").next().unwrap_or_default());
-    for (old, new) in SAGA_CHANGES {
+/// Returns the code between `heading` and the next section, with `changes` applied.
+fn changed_program(
+    page: &str,
+    heading: &str,
+    changes: &[(&str, &str)],
+) -> Result<String, Box<dyn Error>> {
+    println!("cargo::rerun-if-changed={page}");
+    let text = fs::read_to_string(page)?;
+    let (_, rest) = text.split_once(heading).unwrap_or_default();
+    let mut program = code(rest.split("\n## ").next().unwrap_or_default());
+    for (old, new) in changes {
         if !program.contains(old) {
-            return Err(format!("{SAGA_PAGE} no longer contains {old}").into());
+            return Err(format!("{page} no longer contains {old}").into());
         }
         program = program.replace(old, new);
     }

@@ -1,6 +1,12 @@
 //! Runs the code of the pages. Each module has one page's code and only the user's types, so a page
 //! with a missing import does not compile.
 
+mod batch_mode {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/batch-mode-the-settings.rs"));
+}
+
 mod batching {
     mod catalog;
     mod tests;
@@ -8,6 +14,16 @@ mod batching {
     use catalog::{Api, ApiError, Token};
 
     include!(concat!(env!("OUT_DIR"), "/batching.rs"));
+}
+
+#[expect(unused_qualifications, reason = "each block must compile alone")]
+mod cron_job {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/scheduled-jobs-in-a-process-that-exits.rs"
+    ));
 }
 
 mod downloads {
@@ -25,6 +41,15 @@ mod grpc_roles {
     include!(concat!(
         env!("OUT_DIR"),
         "/grpc-users,-roles-and-idempotency-keys.rs"
+    ));
+}
+
+mod grpc_status {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/grpc-your-own-codes-for-rejections.rs"
     ));
 }
 
@@ -56,6 +81,12 @@ mod scatter {
     type Reply = Result<usize, &'static str>;
 
     include!(concat!(env!("OUT_DIR"), "/scatter.rs"));
+}
+
+mod second_service {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/second-service.rs"));
 }
 
 mod first_steps;

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use axum::response::IntoResponse as _;
 use futures::future::join_all;
-use mainstay::breaker::{BreakerConfig, State};
+use mainstay::breaker::{BreakerConfig, State, Window};
 use mainstay::grpc::IdempotentMethods;
 use mainstay::retry::{Jitter, RetryConfig};
 use mainstay::stack::{CallError, FunctionStack, Stack};
-use mainstay::{Kind, Rejection};
+use mainstay::{Kind, Ratio, Rejection};
 use tokio::time::{Instant, sleep};
 use tower::BoxError;
 
@@ -119,6 +119,33 @@ async fn run_retries_and_counts_every_error() {
     assert_eq!(kind(&client.run(missing).await), None);
     assert_eq!(attempts.take(), 3);
     assert_eq!(kind(&client.run(missing).await), Some(Kind::CircuitOpen));
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_failed_calls_open_only_a_textbook_circuit() {
+    let by_ratio = BreakerConfig::textbook(ms(30_000))
+        .failure_ratio(Ratio::percent(50).unwrap())
+        .window(Window::Count { calls: 10 });
+    for (breaker, rejection) in [
+        (BreakerConfig::default(), None),
+        (five_failures(), Some(Kind::CircuitOpen)),
+        (by_ratio, Some(Kind::CircuitOpen)),
+    ] {
+        let stack = Stack::plain_client("stock").breaker(breaker);
+        let client: FunctionStack = stack.build().unwrap().into();
+        let attempts = Attempts::default();
+        for _ in 0..10 {
+            client.run(|| attempts.take_millis(1)).await.unwrap();
+        }
+        for _ in 0..2 {
+            client.run(|| attempts.fail(BUSY)).await.unwrap_err();
+        }
+        for pause in [0, 29_000] {
+            sleep(ms(pause)).await;
+            let result = client.run(|| attempts.take_millis(1)).await;
+            assert_eq!(kind(&result), rejection);
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,7 +2,7 @@ use super::protect;
 use crate::handlers::{request, routes, send, status_and_text};
 
 #[tokio::test(start_paused = true)]
-async fn timeout_has_the_own_status_and_json() {
+async fn timeout_keeps_its_status_and_has_the_own_json() {
     let app = protect(routes()).unwrap();
     assert_eq!(send(&app, request("/ok")).await.status(), 200);
 
@@ -10,5 +10,5 @@ async fn timeout_has_the_own_status_and_json() {
     assert_eq!(response.headers()["content-type"], "application/json");
     let json = r#"{"error":"timeout"}"#;
     assert_eq!(response.headers()["content-length"], json.len().to_string());
-    assert_eq!(status_and_text(response).await, (408, json.into()));
+    assert_eq!(status_and_text(response).await, (504, json.into()));
 }

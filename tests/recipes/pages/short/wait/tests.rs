@@ -39,6 +39,18 @@ async fn long_wait_and_mistake_end_the_call_at_once() {
     assert_eq!(after(|| SendError::UnknownRecipient).await, (1, 0));
 }
 
+#[tokio::test(start_paused = true)]
+async fn mail_that_times_out_is_sent_once() {
+    static SENT: AtomicU32 = AtomicU32::new(0);
+    let mailer = mailer(|_| {
+        SENT.fetch_add(1, SeqCst);
+        std::future::pending()
+    });
+    let result = mailer.unwrap().oneshot("hello".to_owned()).await;
+    assert!(result.is_err());
+    assert_eq!(SENT.load(SeqCst), 1);
+}
+
 /// Ten mails a second for 8 s. In the first 5 s, the provider asks each to wait until then.
 #[tokio::test(start_paused = true)]
 async fn many_waits_open_no_circuit_and_lose_no_mail() {
