@@ -49,6 +49,30 @@ async fn missing_row_gets_404_and_duplicate_gets_409() {
 }
 
 #[tokio::test]
+async fn options_of_the_url_apply_beside_the_limits() {
+    let engine = postgres(&[]).await;
+    let cases = DRIVERS.map(async |driver| {
+        let server = engine.server.address();
+        let mut shop = Shop::open(server, driver, Setup::Page).await;
+        let staging = Shop::open(server, driver, Setup::Page).await;
+        let session = staging
+            .session("GRANT ALL ON orders, stock TO PUBLIC")
+            .await;
+        let row = session.query_one("SELECT current_schema", &[]).await;
+        let schema: String = row.unwrap().get(0);
+        let grant = format!("GRANT USAGE ON SCHEMA {schema} TO PUBLIC");
+        session.batch_execute(&grant).await.unwrap();
+
+        shop.reconnect_with(&format!("-c%20search_path%3D{schema}"));
+        assert_eq!(status(shop.order(1, "tea")).await, 200, "{shop}");
+        assert_eq!(staging.count("orders").await, 1, "{shop}");
+        assert_eq!(shop.count("orders").await, 0, "{shop}");
+        assert_eq!(status(shop.read(600.0)).await, 503, "{shop}");
+    });
+    join_all(cases).await;
+}
+
+#[tokio::test]
 async fn conflict_and_deadlock_are_retried() {
     in_each_shop(async |server, driver, setup| {
         let shop = Shop::open(server, driver, setup).await;

@@ -107,14 +107,10 @@ impl Shop {
         let create = format!("CREATE ROLE {role} LOGIN; CREATE SCHEMA AUTHORIZATION {role}");
         let admin = connect(&url("postgres", server)).await;
         admin.batch_execute(&create).await.unwrap();
-        let router = match driver {
-            Driver::Sqlx => with_sqlx::router(setup, &url(&role, route)),
-            Driver::Deadpool => with_deadpool::router(setup, &url(&role, route)),
-        };
         let shop = Self {
             driver,
             setup,
-            router,
+            router: router(driver, setup, &url(&role, route)),
             url: url(&role, server),
             responses: Arc::default(),
         };
@@ -122,6 +118,12 @@ impl Shop {
         let items = format!("INSERT INTO stock SELECT generate_series(0, 9), {STOCK}");
         shop.session(&items).await;
         shop
+    }
+
+    /// Replaces the pool by one whose URL has these percent-encoded `options`.
+    pub(crate) fn reconnect_with(&mut self, options: &str) {
+        let url = format!("{}&options={options}", self.url);
+        self.router = router(self.driver, self.setup, &url);
     }
 
     pub(crate) async fn migrate(&self) {
@@ -224,6 +226,13 @@ impl Shop {
             "stock WHERE count + (SELECT count(*) FROM orders WHERE item = stock.item) <> {STOCK}"
         );
         assert_eq!(self.count(&wrong).await, 0, "{self}: the stock is wrong");
+    }
+}
+
+fn router(driver: Driver, setup: Setup, url: &str) -> Router {
+    match driver {
+        Driver::Sqlx => with_sqlx::router(setup, url),
+        Driver::Deadpool => with_deadpool::router(setup, url),
     }
 }
 

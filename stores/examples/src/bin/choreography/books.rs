@@ -27,7 +27,8 @@ pub(crate) enum Action {
 /// Connects to the server, with all tables in `schema`.
 pub(crate) fn connect(url: &str, schema: &str) -> Result<(Pool, Database), BoxError> {
     let mut config: Config = url.parse()?;
-    config.options(format!("-c search_path={schema}"));
+    let url_options = config.get_options().unwrap_or_default();
+    config.options(format!("{url_options} -c search_path={schema}"));
     let pool = || {
         Pool::builder(Manager::new(config.clone(), NoTls))
             .max_size(8)
