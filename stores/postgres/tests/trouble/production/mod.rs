@@ -47,6 +47,51 @@ async fn surge_behind_pgbouncer_charges_each_order_once() {
     shop.assert_one_charge_each(clients, 300).await;
 }
 
+#[tokio::test]
+async fn order_is_charged_once_after_a_statement_timeout() {
+    let postgres = Postgres::start().await;
+    join_all(DRIVERS.map(async |driver| {
+        let shop = Shop::open(postgres.server.address(), driver, "limit", 0).await;
+        // The handlers' pool has not connected yet, so it gets this limit.
+        let limit = format!("ALTER DATABASE limit_{driver} SET statement_timeout = '2s'");
+        shop.execute(&limit).await;
+        shop.execute("BEGIN; LOCK TABLE charges").await;
+        let responses = join_all((0..5).map(|order| shop.handler_response(order))).await;
+        assert_eq!(responses, ["503"; 5], "{driver}");
+        shop.execute("COMMIT").await;
+        let clients = shop.pay(0..5, AT_ONCE);
+        shop.assert_one_charge_each(clients, 5).await;
+    }))
+    .await;
+}
+
+/// A commit that waits for a standby cannot roll back, so a released key would charge twice.
+#[tokio::test]
+async fn interrupted_commit_keeps_its_key() {
+    let settings = [
+        "synchronous_standby_names=absent",
+        "synchronous_commit=local",
+    ];
+    let postgres = Postgres::start_with(&settings).await;
+    join_all(DRIVERS.map(async |driver| {
+        let shop = Shop::open(postgres.server.address(), driver, "commit", 0).await;
+        let only_charges_wait =
+            "ALTER TABLE charges ADD CHECK (set_config('synchronous_commit', 'on', true) = 'on')";
+        shop.execute(only_charges_wait).await;
+        for (order, function, expected) in [
+            (1, "pg_cancel_backend", "201"),
+            (2, "pg_terminate_backend", "500"),
+        ] {
+            let interrupt = shop.interrupt_commit(function);
+            let (response, ()) = tokio::join!(shop.handler_response(order), interrupt);
+            assert_eq!(response, expected, "{driver}");
+            assert_eq!(shop.handler_response(order).await, expected, "{driver}");
+            assert_eq!(shop.charges().await, i64::from(order), "{driver}");
+        }
+    }))
+    .await;
+}
+
 /// Without the separate pool, no request reaches the handler. Without `release_key`, no retry does.
 async fn blocked_batch_job(server: SocketAddr, driver: &str) {
     let shop = Shop::open(server, driver, "batch", POOL).await;

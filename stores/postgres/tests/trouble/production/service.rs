@@ -1,5 +1,6 @@
 use axum::{Router, routing::post};
 use mainstay::bulkhead::BulkheadConfig;
+use mainstay::http::DrainBodyLayer;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{Registry, Stack};
@@ -30,7 +31,10 @@ async fn serve(address: &str, url: &str, app_pool: Pool) -> Result<(), BoxError>
         .registry(&registry)
         .build()?;
     let routes = Router::new().route("/charges", post(charge));
-    let app = routes.with_state(app_pool).layer(stack);
+    let app = routes
+        .with_state(app_pool)
+        .layer(stack)
+        .layer(DrainBodyLayer::new()); // must stay the outermost layer
 
     let server = axum::serve(tokio::net::TcpListener::bind(address).await?, app);
     Shutdown::new(ShutdownConfig::default())? // on SIGTERM or Ctrl-C

@@ -109,6 +109,38 @@ impl Shop {
         self.admin.batch_execute(unlock).await.unwrap();
     }
 
+    pub(super) async fn execute(&self, sql: &str) {
+        self.admin.batch_execute(sql).await.unwrap();
+    }
+
+    /// Calls a function such as `pg_cancel_backend` for a commit, once it waits for a standby.
+    pub(super) async fn interrupt_commit(&self, function: &str) {
+        let commits =
+            "pg_stat_activity WHERE datname = current_database() AND wait_event = 'SyncRep'";
+        eventually(async || count(&self.admin, commits).await == 1).await;
+        self.execute(&format!("SELECT {function}(pid) FROM {commits}"))
+            .await;
+    }
+
+    /// Sends the order until the response is the handler's own, or its replay.
+    pub(super) async fn handler_response(&self, order: u32) -> String {
+        let attempts = async {
+            loop {
+                let response = self.clients.send(order).await.unwrap();
+                // A busy machine can cause these rejections.
+                if !["503 store_unavailable", "409 in_flight"].contains(&response.as_str()) {
+                    return response;
+                }
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        timeout(PATIENCE, attempts).await.unwrap()
+    }
+
+    pub(super) async fn charges(&self) -> i64 {
+        count(&self.admin, "charges").await
+    }
+
     /// Sets the mean duration of a charge.
     pub(super) async fn delay_charges(&self, seconds: f64) {
         let update = format!("UPDATE delays SET seconds = {seconds} WHERE query = 'charge'");
