@@ -39,8 +39,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use mainstay::ConfigError;
-use mainstay::deadline::DeadlineClientConfig;
-use mainstay::http::{ReplayBody, RespondLayer};
+use mainstay::http::{DrainBodyLayer, ReplayBody, RespondLayer, UploadBody};
 use mainstay::retry::RetryLayer;
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{Registry, Stack};
@@ -51,7 +50,10 @@ use tokio::net::TcpListener;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceBuilder};
 
-type Transport = Client<HttpConnector, ReplayBody<Body>>;
+type Transport = Client<HttpConnector, UploadBody<ReplayBody<Body>>>;
+
+/// The longest pause in an upload. An upload that makes progress has no time limit.
+const UPLOAD_IDLE: Duration = Duration::from_secs(10);
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -66,6 +68,7 @@ async fn main() -> Result<(), BoxError> {
     let health = Health::new(&registry);
 
     // Below the limit of an attempt, so that there is time to try the next address of a name.
+    // The addresses share this time, so raise both limits for a distant service.
     let mut connector = HttpConnector::new();
     connector.set_connect_timeout(Some(Duration::from_secs(1)));
     let transport: Transport = Client::builder(TokioExecutor::new())
@@ -83,9 +86,12 @@ async fn main() -> Result<(), BoxError> {
     let entrance = Stack::server("gateway")
         // Otherwise a caller could choose the trace id, and force every request to be sampled.
         .map_trace(|trace| trace.boundary(Boundary::Restart))
+        // Otherwise one caller's short deadlines could open a service's circuit for all callers.
+        .without_deadline()
+        .without_timeout() // it would cut long uploads, and each service's stack has a timeout
         .registry(&registry)
         .build()?;
-    let public = services.layer(entrance);
+    let public = services.layer(entrance).layer(DrainBodyLayer::new());
     let private = Router::new()
         .nest("/status", health.router())
         .route("/metrics", get(async move || metrics.render()));
@@ -132,15 +138,15 @@ fn service(
     transport: &Transport,
     registry: &Registry,
 ) -> Result<BoxCloneSyncService<Request, Response, Infallible>, ConfigError> {
+    // If the service sends event streams, add `.without_body_timeout()`, or quiet ones are cut.
     let stack = Stack::client(name)
         .timeout(Duration::from_secs(2))
+        .map_timeout(|timeout| timeout.while_uploading(UPLOAD_IDLE).expect("above zero"))
         // A caller's idempotency key would permit retries of a POST.
         // Remove this line only if the service checks idempotency keys.
         .map_retry(RetryLayer::ignore_keys)
         .replay_bodies() // uploads are streamed, and can still be sent again
         .trace()
-        // Remove this line if the service sends event streams: it would end them at the deadline.
-        .send_deadline(DeadlineClientConfig::default())
         .registry(registry)
         .build()?;
     let service = ServiceBuilder::new()
@@ -165,6 +171,7 @@ fn forward(mut request: Request, address: &Authority) -> Request {
     // The parts are complete, so this cannot fail.
     *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
     request.headers_mut().remove(header::HOST); // it names the gateway
+    request.headers_mut().remove("x-request-timeout-ms"); // a caller could cause 504s with it
     remove_hop_by_hop(request.headers_mut());
     set_forwarded_for(&mut request);
     *request.version_mut() = http::Version::HTTP_11;

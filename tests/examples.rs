@@ -2,18 +2,25 @@
 //! trust its callers' headers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
+use std::future::pending;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::LazyLock;
 use std::time::Duration;
+use std::{fs, io};
 
 use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::routing::post;
+use bytes::Bytes;
+use futures::stream;
 use http::{HeaderMap, Method, StatusCode};
+use http_body::Frame;
+use http_body_util::StreamBody;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::TcpListener;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -95,14 +102,8 @@ fn readme_lists_every_example() {
     }
 }
 
-/// Sends one request through the gateway, to a service that always fails. Returns the headers of
-/// each attempt that reached the service.
-async fn forwarded_attempts(method: Method, header: &str, value: &str) -> Vec<HeaderMap> {
-    let (sender, mut attempts) = mpsc::unbounded_channel();
-    let service = Router::new().fallback(async move |headers: HeaderMap| {
-        sender.send(headers).unwrap();
-        StatusCode::BAD_GATEWAY
-    });
+/// Starts the gateway in front of `service`. Returns its process and a URL that it forwards.
+async fn start_gateway(service: Router) -> (Child, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(axum::serve(listener, service).into_future());
@@ -121,7 +122,18 @@ async fn forwarded_attempts(method: Method, header: &str, value: &str) -> Vec<He
             break format!("{origin}/shop/orders");
         }
     };
+    (gateway, url)
+}
 
+/// Sends one request through the gateway, to a service that always fails. Returns the headers of
+/// each attempt that reached the service.
+async fn forwarded_attempts(method: Method, header: &str, value: &str) -> Vec<HeaderMap> {
+    let (sender, mut attempts) = mpsc::unbounded_channel();
+    let service = Router::new().fallback(async move |headers: HeaderMap| {
+        sender.send(headers).unwrap();
+        StatusCode::BAD_GATEWAY
+    });
+    let (_gateway, url) = start_gateway(service).await;
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let request = client.request(method, url).header(header, value);
     let response = request.send().await.unwrap();
@@ -143,10 +155,48 @@ async fn gateway_retries_a_failing_get_with_a_key() {
 }
 
 #[tokio::test]
+async fn gateway_forwards_an_upload_that_outlasts_its_timeout() {
+    let (arrived, mut arrivals) = mpsc::unbounded_channel();
+    let count_bytes = async move |body: Body| {
+        arrived.send(()).unwrap();
+        to_bytes(body, usize::MAX).await.unwrap().len().to_string()
+    };
+    let service = Router::new()
+        .route("/orders", post(count_bytes))
+        .fallback(pending::<()>);
+    let (_gateway, url) = start_gateway(service).await;
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+
+    let (sender, mut chunks) = mpsc::unbounded_channel();
+    let chunk = || io::Result::Ok(Frame::data(Bytes::from(vec![0; 100_000])));
+    let body = StreamBody::new(stream::poll_fn(move |cx| chunks.poll_recv(cx)));
+    let upload = tokio::spawn(client.post(&url).body(reqwest::Body::wrap(body)).send());
+    sender.send(chunk()).unwrap();
+    timeout(Duration::from_secs(60), arrivals.recv())
+        .await
+        .unwrap();
+
+    // This call starts after the upload, so the upload has lasted longer than the timeout.
+    let hung = client.post(format!("{url}/hung")).send().await.unwrap();
+    assert_eq!(hung.status(), StatusCode::GATEWAY_TIMEOUT);
+    sender.send(chunk()).expect("the upload is still open");
+    drop(sender);
+    let response = upload.await.unwrap().unwrap();
+    assert_eq!(response.text().await.unwrap(), "200000");
+}
+
+#[tokio::test]
 async fn gateway_replaces_the_trace_of_its_caller() {
     let trace_id = "0af7651916cd43dd8448eb211c80319c";
     let caller = format!("00-{trace_id}-b7ad6b7169203331-01");
     let attempts = forwarded_attempts(Method::POST, "traceparent", &caller).await;
     let forwarded = attempts[0]["traceparent"].to_str().unwrap();
     assert!(!forwarded.contains(trace_id), "{forwarded}");
+}
+
+#[tokio::test]
+async fn gateway_ignores_the_deadline_of_its_caller() {
+    let attempts = forwarded_attempts(Method::POST, "x-request-timeout-ms", "1").await;
+    assert_eq!(attempts.len(), 1);
+    assert!(!attempts[0].contains_key("x-request-timeout-ms"));
 }
