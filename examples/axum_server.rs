@@ -16,7 +16,7 @@ use std::time::Duration;
 use axum::{Router, routing::get};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::deadline::DeadlineServerLayer;
-use mainstay::http::route;
+use mainstay::http::{DrainBodyLayer, route};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::trace::{TraceContext, TraceServerLayer};
 use tokio::net::TcpListener;
@@ -40,7 +40,7 @@ async fn main() -> Result<(), BoxError> {
         // A caller may ask for less time in a header, but not for more.
         DeadlineServerLayer::http("api", Duration::from_secs(30))?,
         // Two is easy to reach with curl. Choose the number that the resource behind the handlers
-        // can serve, such as the size of a pool of connections.
+        // can serve.
         BulkheadLayer::http("api", BulkheadConfig::default().concurrency(2))?,
         TimeoutLayer::http("api", Duration::from_secs(1))?,
     ));
@@ -49,9 +49,10 @@ async fn main() -> Result<(), BoxError> {
         .route("/", get(hello))
         .route("/slow", get(slow))
         .layer(stack)
-        // Added after the layers, so they do not apply: a busy server must not fail its health
-        // check.
-        .route("/health", get(async || "ok\n"));
+        // Added after the stack, because a busy server must not fail its health check.
+        .route("/health", get(async || "ok\n"))
+        // Outermost. Without it, a rejected upload breaks the connection of a proxy.
+        .layer(DrainBodyLayer::new());
 
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;
     println!("listening on http://{}", listener.local_addr()?);

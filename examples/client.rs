@@ -19,12 +19,13 @@ async fn main() -> Result<(), BoxError> {
     let url = flaky_server().await?;
     let client = reqwest::Client::builder()
         .no_proxy()
-        // Below the limit of an attempt, so that there is time to try the next address of a name.
-        .connect_timeout(Duration::from_millis(300))
+        // The addresses of a host share this time. Keep it below the limit of an attempt.
+        .connect_timeout(Duration::from_secs(3))
         .build()?;
     // Build one stack for each service, and keep it: it holds the retry budget and the circuit.
     let greeter = Stack::client("greeter")
-        .timeout(Duration::from_millis(500)) // for each attempt
+        .timeout(Duration::from_secs(5)) // for each attempt
+        .deadline(Duration::from_secs(15)) // for the whole call
         .build()?;
 
     for call in 1..=5 {

@@ -35,10 +35,10 @@ async fn main() -> Result<(), BoxError> {
     let uri = format!("http://{}/file", listener.local_addr()?);
     tokio::spawn(serve(listener));
 
-    // Below the limit of an attempt, so that there is time to try the next address of a name.
+    // The addresses of a host share this time. Keep it below the limit of an attempt.
     let mut connector = HttpConnector::new();
-    connector.set_connect_timeout(Some(Duration::from_secs(1)));
-    let limit = TimeoutConfig::default().limit(Duration::from_secs(2));
+    connector.set_connect_timeout(Some(Duration::from_secs(3)));
+    let limit = TimeoutConfig::default().limit(Duration::from_secs(5));
     let idle = BodyTimeoutConfig::default().idle(Duration::from_secs(5));
     let retry = RetryLayer::http("files", RetryConfig::default())?;
     let breaker = BreakerLayer::http("files", BreakerConfig::default())?;

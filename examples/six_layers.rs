@@ -4,6 +4,9 @@
 //! share one dependency. Here, one broken route or a few slow uploads open the circuit for all
 //! routes, and the retry waits for a route's own `Retry-After`.
 //!
+//! **If the handlers query a database, leave out the retry layer,** because a timeout does not stop
+//! a query. See `docs/databases.md`.
+//!
 //! It needs the feature `idempotency`, and its paused clock needs tokio's feature `test-util`.
 //! `cargo run --example six_layers` prints:
 //!

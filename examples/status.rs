@@ -51,13 +51,13 @@ async fn main() -> Result<(), BoxError> {
         .registry(&registry)
         .build()?;
 
-    // A failing essential check makes the server not ready. An informative one is only shown.
+    // An informative check is only shown: the server stays ready if it fails.
     let health = Health::new(&registry)
         .service("shop 1.4")
         .instance("shop-1")
         .check(
             "disk",
-            Check::essential(async || tokio::fs::metadata(".").await),
+            Check::informative(async || tokio::fs::metadata(".").await),
         )
         .check("mail", Check::informative(async || Ok::<_, BoxError>(())));
 

@@ -12,7 +12,9 @@ pub(crate) const PAYMENTS: &str = "payments";
 pub(crate) const RECEIPTS: &str = "receipts";
 pub(crate) const SET_ASIDE: &str = "set_aside";
 
-/// The broker delivers a message again if it is not settled in this time.
+/// The broker delivers a message again if it is not settled in this time. A slow payment can take
+/// longer: its key prevents a second entry, but its receipt can be published twice. A longer time
+/// would delay the messages of a crashed consumer.
 const ACK_WAIT: Duration = Duration::from_secs(10);
 
 #[derive(Clone)]

@@ -1,6 +1,7 @@
 //! The server: its stack, keys, authentication, health, settings and shutdown.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::shutdown::Shutdown;
@@ -29,7 +30,10 @@ struct Tenant {
 pub fn start(shutdown: Shutdown, listen: SocketAddr) -> Result<(Shutdown, SocketAddr), BoxError> {
     // Replicas need a shared store, such as that of `mainstay-postgres`.
     let store = MemoryStore::new(MemoryStoreConfig::default())?;
-    let once = IdempotencyLayer::grpc("stock", IdempotencyConfig::at_most_once(), store)?
+    // A full store rejects writes, and the client's random keys serve only one call. Keep keys
+    // longer if your clients send them again later.
+    let config = IdempotencyConfig::at_most_once().retention(Duration::from_secs(3600));
+    let once = IdempotencyLayer::grpc("stock", config, store)?
         // Each tenant has keys of its own, so no tenant can get another's stored response.
         .scope(|request: &http::Request<Body>| {
             let tenant = request.extensions().get::<Tenant>()?;

@@ -74,8 +74,8 @@ pub(crate) fn orders<B: Books, L: SagaLog>(
         .registry(registry)
         .build()?;
 
-    // The last layer is the outermost. A duplicate skips everything inside the stack, so add checks
-    // of the caller, rate limits and timeouts after it.
+    // A router's last layer is the outermost. A duplicate skips everything inside the stack, so add
+    // checks of the caller, rate limits and timeouts after it.
     Ok(Router::new()
         .route("/orders", post(place_order))
         .route("/orders/{id}", get(show_order))
