@@ -1,19 +1,18 @@
-use http::Uri;
-use hyper_util::client::legacy::{Client, connect::Connect};
-use mainstay::stack::Stack;
-use octocrab::service::middleware::base_uri::BaseUriLayer;
-use octocrab::{AuthState, OctoBody, Octocrab, OctocrabBuilder};
-use tower::BoxError;
+use mainstay::stack::{FunctionStack, Stack};
+use octocrab::Error;
+use std::time::Duration;
 
-pub fn github<C>(transport: Client<C, OctoBody>, base: Uri) -> Result<Octocrab, BoxError>
-where
-    C: Connect + Clone + Send + Sync + 'static,
-{
-    let stack = Stack::client("github").copy_body(OctoBody::try_clone);
-    Ok(OctocrabBuilder::new_empty()
-        .with_service(transport)
-        .with_layer(&stack.build()?)
-        .with_layer(&BaseUriLayer::new(base))
-        .with_auth(AuthState::None)
-        .build()?)
+pub fn stack() -> Result<FunctionStack, mainstay::ConfigError> {
+    let stack = Stack::plain_client("github")
+        .timeout(Duration::from_secs(30))
+        .without_retry();
+    Ok(stack.build()?.into())
+}
+
+pub fn is_down(error: &Error) -> bool {
+    match error {
+        Error::GitHub { source, .. } => source.status_code.is_server_error(),
+        Error::Service { .. } | Error::Hyper { .. } => true,
+        _ => false,
+    }
 }

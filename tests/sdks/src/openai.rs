@@ -1,20 +1,28 @@
-use async_openai::middleware::ReqwestService;
+use async_openai::types::chat::{CreateChatCompletionRequest, CreateChatCompletionResponse};
 use async_openai::{Client, config::OpenAIConfig, error::OpenAIError};
-use mainstay::{ConfigError, Error, http::ByStatus, stack::Stack};
+use mainstay::stack::{CallError, FunctionStack, Stack};
 use std::time::Duration;
-use tower::ServiceExt;
 
-pub fn openai(
-    config: OpenAIConfig,
-    client: reqwest::Client,
-) -> Result<Client<OpenAIConfig>, ConfigError> {
+pub fn stack() -> Result<FunctionStack, mainstay::ConfigError> {
     let stack = Stack::plain_client("openai")
         .timeout(Duration::from_secs(600))
-        .classify(ByStatus); // reads 429, 503 and `Retry-After`
-    let service = stack.build()?.service(ReqwestService::new(client));
-    let service = service.map_err(|error: Error<OpenAIError>| match error {
-        Error::Inner(error) => error,
-        rejected => OpenAIError::Boxed(rejected.into()),
-    });
-    Ok(Client::with_config(config).with_http_service(service))
+        .without_retry();
+    Ok(stack.build()?.into())
+}
+
+pub fn is_down(error: &OpenAIError) -> bool {
+    match error {
+        OpenAIError::ApiError(response) => response.status_code.is_server_error(),
+        OpenAIError::Reqwest(_) => true,
+        _ => false,
+    }
+}
+
+pub async fn chat(
+    stack: &FunctionStack,
+    client: &Client<OpenAIConfig>,
+    request: CreateChatCompletionRequest,
+) -> Result<CreateChatCompletionResponse, CallError<OpenAIError>> {
+    let chat = client.chat();
+    stack.run_if(is_down, || chat.create(request.clone())).await
 }

@@ -1,4 +1,12 @@
-//! Runs each recipe against a server on a local port whose first response is a failure.
+//! The recipes of release 0.1.19 keep working. Do not copy them: they replace the SDKs' retries,
+//! and lose more calls under a rate limit.
+//!
+//! Each runs against a server on a local port whose first response is a failure.
+
+mod alloy_recipe;
+mod kube_recipe;
+mod octocrab_recipe;
+mod openai_recipe;
 
 use std::sync::{Arc, Mutex};
 
@@ -10,7 +18,6 @@ use hyper_util::client::legacy::{Client, connect::HttpConnector};
 use hyper_util::rt::TokioExecutor;
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::Stack;
-use mainstay_sdks as recipes;
 use octocrab::service::middleware::base_uri::BaseUriLayer;
 use octocrab::{AuthState, OctoBody, OctocrabBuilder};
 use serde_json::{Value, json};
@@ -63,7 +70,7 @@ fn reqwest() -> reqwest::Client {
 #[tokio::test]
 async fn octocrab_sends_the_same_body_again() {
     let mock = Mock::start(421, json!(7)).await;
-    let github = recipes::octocrab::github(hyper(), mock.url.parse().unwrap()).unwrap();
+    let github = octocrab_recipe::github(hyper(), mock.url.parse().unwrap()).unwrap();
     let issue = json!({"title": "slow"});
     assert_eq!(
         github
@@ -75,7 +82,7 @@ async fn octocrab_sends_the_same_body_again() {
     mock.assert_same_body_twice("slow");
 
     let mock = Mock::start(502, json!(7)).await;
-    let github = recipes::octocrab::github(hyper(), mock.url.parse().unwrap()).unwrap();
+    let github = octocrab_recipe::github(hyper(), mock.url.parse().unwrap()).unwrap();
     assert_eq!(github.get::<u32, _, ()>("/issues", None).await.unwrap(), 7);
     mock.assert_same_body_twice("");
 }
@@ -131,7 +138,7 @@ async fn openai_retries_a_status() {
     let config = OpenAIConfig::new()
         .with_api_base(&mock.url)
         .with_api_key("none");
-    let openai = recipes::openai::openai(config, reqwest()).unwrap();
+    let openai = openai_recipe::openai(config, reqwest()).unwrap();
     let request = CreateModerationRequestArgs::default()
         .input("hello")
         .build()
@@ -145,7 +152,7 @@ async fn kube_sends_the_same_body_again() {
     let mock = Mock::start(421, json!(7)).await;
     let mut config = kube::Config::new(mock.url.parse().unwrap());
     config.proxy_url = None;
-    let cluster = recipes::kube::cluster(config).unwrap();
+    let cluster = kube_recipe::cluster(config).unwrap();
     let request = http::Request::post("/pods").body(b"pod".to_vec()).unwrap();
     assert_eq!(cluster.request_text(request).await.unwrap(), "7");
     mock.assert_same_body_twice("pod");
@@ -156,26 +163,10 @@ async fn alloy_retries_a_failed_transport() {
     let mock = Mock::start(502, json!({"jsonrpc": "2.0", "id": 0, "result": 7})).await;
     let transport =
         alloy::transports::http::Http::with_client(reqwest(), mock.url.parse().unwrap());
-    let node = recipes::alloy::node(transport).unwrap();
+    let node = alloy_recipe::node(transport).unwrap();
     assert_eq!(
         node.request_noparams::<u32>("eth_chainId").await.unwrap(),
         7
     );
     mock.assert_same_body_twice("eth_chainId");
-}
-
-#[test]
-fn page_shows_each_recipe_as_it_is_compiled() {
-    let page = std::fs::read_to_string("../../docs/sdks.md").unwrap();
-    let blocks = page.split("```rust,ignore\n").skip(1);
-    let shown: Vec<_> = blocks
-        .map(|block| block.split("```").next().unwrap())
-        .collect();
-    let compiled = [
-        include_str!("../src/octocrab.rs"),
-        include_str!("../src/kube.rs"),
-        include_str!("../src/alloy.rs"),
-        include_str!("../src/openai.rs"),
-    ];
-    assert_eq!(shown, compiled);
 }
