@@ -171,7 +171,9 @@ fn forward(mut request: Request, address: &Authority) -> Request {
     // The parts are complete, so this cannot fail.
     *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
     request.headers_mut().remove(header::HOST); // it names the gateway
-    request.headers_mut().remove("x-request-timeout-ms"); // a caller could cause 504s with it
+    for deadline in ["x-request-timeout-ms", "grpc-timeout"] {
+        request.headers_mut().remove(deadline); // a caller could cause 504s with it
+    }
     remove_hop_by_hop(request.headers_mut());
     set_forwarded_for(&mut request);
     *request.version_mut() = http::Version::HTTP_11;

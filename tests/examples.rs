@@ -196,7 +196,9 @@ async fn gateway_replaces_the_trace_of_its_caller() {
 
 #[tokio::test]
 async fn gateway_ignores_the_deadline_of_its_caller() {
-    let attempts = forwarded_attempts(Method::POST, "x-request-timeout-ms", "1").await;
-    assert_eq!(attempts.len(), 1);
-    assert!(!attempts[0].contains_key("x-request-timeout-ms"));
+    for (header, value) in [("x-request-timeout-ms", "1"), ("grpc-timeout", "1m")] {
+        let attempts = forwarded_attempts(Method::POST, header, value).await;
+        assert_eq!(attempts.len(), 1);
+        assert!(!attempts[0].contains_key(header));
+    }
 }
