@@ -304,7 +304,7 @@ test_newest_sdks() {
     # The newest dependencies of the SDKs' build scripts can need a newer Rust than CI's.
     local -x CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=fallback
     cargo remove "$manifest" octocrab
-    cargo add "$manifest" --no-default-features octocrab
+    cargo add "$manifest" --no-default-features --features default-client,retry,rustls,rustls-ring octocrab
     cargo update "$manifest"
     tested cargo test --quiet --no-fail-fast "$manifest"
 }
@@ -446,11 +446,9 @@ step_fuzz() {
     done
 }
 
-# The recipes of docs/sdks.md, with the real SDKs. They share no build with the other steps.
+# The recipes of docs/sdks.md, with the real SDKs.
 step_sdks() {
-    part fmt rustfmt
-    cargo fmt --manifest-path tests/sdks/Cargo.toml --check
-    CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/sdks tested cargo test --locked --quiet --manifest-path tests/sdks/Cargo.toml
+    check_package sdks
 }
 
 # The programs of docs/frameworks.md, with the real frameworks. They share no build with the other steps.
@@ -461,10 +459,28 @@ step_frameworks() {
     CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/frameworks tested cargo test --locked --quiet "$manifest"
 }
 
-# The table of middleware in docs/servers.md, with the real crates. They share no build with the other steps.
+# The table of middleware in docs/servers.md, with the real crates.
 step_middleware() {
-    local manifest=--manifest-path=tests/middleware/Cargo.toml
-    export CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/middleware
+    check_package middleware
+}
+
+# The program of docs/consumers.md. Its tests start the servers on the loopback interface.
+step_consumers() {
+    need_programs rabbitmq-server redis-server
+    check_package consumers
+}
+
+# The queries of docs/dashboard.json, with Prometheus's promtool.
+step_dashboard() {
+    need_programs prometheus
+    need promtool promtool
+    check_package dashboard
+}
+
+# check_package <name>: lints and tests a package in tests/ that shares no build with the other steps.
+check_package() {
+    local manifest=--manifest-path=tests/$1/Cargo.toml
+    export CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/$1
     part fmt rustfmt
     part clippy
     cargo fmt "$manifest" --check

@@ -25,6 +25,8 @@ jobs:
           - benches
           - cache-suite
           - call-costs
+          - consumers
+          - dashboard
           - debezium
           - deployments
           - feature-pairs
