@@ -9,7 +9,6 @@
     doc = "[README.md]: crate",
     doc = "[SECURITY.md]: crate::guide::security",
     doc = "[any-service.md]: crate::guide::any_service",
-    doc = "[any-service.md#a-message-consumer]: crate::guide::any_service#a-message-consumer",
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[balancing.md]: crate::guide::balancing",
@@ -20,6 +19,7 @@
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[caching.md]: crate::guide::caching",
     doc = "[clients.md]: crate::guide::clients",
+    doc = "[consumers.md]: crate::guide::consumers",
     doc = "[coordination.md]: crate::guide::coordination",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[decisions/README.md]: crate::guide::elsewhere#docs-decisions-readme-md",
@@ -132,6 +132,7 @@
     doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[servers.md]: crate::guide::servers",
+    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#overload]: crate::guide::servers#overload",
     doc = "[settings.toml]: crate::guide::layer_settings",
     doc = "[stability.md]: crate::guide::stability",
@@ -154,6 +155,7 @@
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
+    doc = "[consumers.md]: crate::guide::consumers",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[errors.md]: crate::guide::errors",
     doc = "[errors.md#a-stack-inside-another-stack]: crate::guide::errors#a-stack-inside-another-stack",
@@ -343,6 +345,7 @@ pub mod breaker {}
     doc = "",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[databases.md]: crate::guide::databases",
     doc = "[limits.md]: crate::guide::limits",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
     cfg_attr(
@@ -394,6 +397,7 @@ pub mod caching {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
+    doc = "[consumers.md]: crate::guide::consumers",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[examples/README.md]: crate::guide::elsewhere#examples-readme-md",
     doc = "[first-steps.md]: crate::guide::first_steps",
@@ -410,7 +414,8 @@ pub mod caching {}
     doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
     doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
-    doc = "[servers.md#behind-nginx]: crate::guide::servers#behind-nginx",
+    doc = "[sdks.md]: crate::guide::sdks",
+    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[stability.md]: crate::guide::stability",
     doc = "[upgrading.md]: crate::guide::upgrading",
     doc = "[upgrading.md#defaults-before-011]: crate::guide::upgrading#defaults-before-011",
@@ -422,6 +427,7 @@ pub mod caching {}
     doc = "[upgrading.md#from-0116]: crate::guide::upgrading#from-0116",
     doc = "[upgrading.md#from-0117]: crate::guide::upgrading#from-0117",
     doc = "[upgrading.md#from-0118]: crate::guide::upgrading#from-0118",
+    doc = "[upgrading.md#from-0119]: crate::guide::upgrading#from-0119",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
@@ -482,6 +488,13 @@ pub mod changelog {}
 pub mod clients {}
 
 // `tests/consumers` runs the code of this page.
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
+    doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
+    doc = ""
+)]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/consumers.md"))]
 pub mod consumers {}
 
@@ -569,6 +582,16 @@ pub mod coordination {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[measurements/databases.md]: crate::guide::elsewhere#docs-measurements-databases-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
+    ),
+    doc = "[postgres/README.md#production-set-up]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#with-pgbouncer]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#with-pgbouncer"
+    ),
+    doc = "[postgres/README.md#with-pgbouncer]: crate::guide::elsewhere#stores-postgres-readme-md",
     cfg_attr(
         docsrs,
         doc = "[postgres/operations.md#sqlx-08]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/operations/index.html#sqlx-08"
@@ -681,10 +704,10 @@ pub mod features {}
     doc = "",
     doc = "[README.md]: crate",
     doc = "[README.md#a-reqwest-client]: crate#a-reqwest-client",
-    doc = "[any-service.md#a-message-consumer]: crate::guide::any_service#a-message-consumer",
     doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
     doc = "[batch-mode.md#the-settings]: crate::guide::batch_mode#the-settings",
     doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
+    doc = "[consumers.md]: crate::guide::consumers",
     doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
     doc = "[coordination.md#defaults]: crate::guide::coordination#defaults",
     doc = "[coordination.md#how-do-i]: crate::guide::coordination#how-do-i",
@@ -721,8 +744,9 @@ pub mod features {}
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
+    doc = "[sdks.md]: crate::guide::sdks",
     doc = "[servers.md]: crate::guide::servers",
-    doc = "[servers.md#behind-nginx]: crate::guide::servers#behind-nginx",
+    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#idempotency-keys]: crate::guide::servers#idempotency-keys",
     doc = "[servers.md#limits-of-idempotency-keys]: crate::guide::servers#limits-of-idempotency-keys",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
@@ -734,6 +758,7 @@ pub mod features {}
     doc = "[tracing.md]: crate::guide::tracing",
     doc = "[tracing.md#background-jobs]: crate::guide::tracing#background-jobs",
     doc = "[tracing.md#messages-without-http]: crate::guide::tracing#messages-without-http",
+    doc = "[tracing.md#when-to-use-it]: crate::guide::tracing#when-to-use-it",
     doc = "[tracing.md#with-tonic]: crate::guide::tracing#with-tonic",
     doc = ""
 )]
@@ -805,6 +830,7 @@ pub mod grpc {}
     doc = "",
     doc = "[any-service.md#duplicates]: crate::guide::any_service#duplicates",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
+    doc = "[consumers.md]: crate::guide::consumers",
     doc = "[errors.md#was-the-service-down]: crate::guide::errors#was-the-service-down",
     doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
@@ -1039,6 +1065,7 @@ pub mod migrating {}
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[servers.md]: crate::guide::servers",
+    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[settings.toml]: crate::guide::layer_settings",
     doc = "[stacks.schema.json]: crate::guide::elsewhere#docs-stacks-schema-json",
@@ -1063,6 +1090,7 @@ pub mod operations {}
     doc = "[migrating.md#choose-what-happens-in-an-outage]: crate::guide::migrating#choose-what-happens-in-an-outage",
     doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
     doc = "[scatter.md]: crate::guide::scatter",
+    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#overload]: crate::guide::servers#overload",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = ""
@@ -1198,7 +1226,9 @@ pub mod sdks {}
         doc = "[postgres/README.md#tenants]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#tenants"
     ),
     doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
+    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[upgrading.md]: crate::guide::upgrading",
+    doc = "[upgrading.md#from-0119]: crate::guide::upgrading#from-0119",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../SECURITY.md"))]
@@ -1209,6 +1239,7 @@ pub mod security {}
     doc = "",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
+    doc = "[databases.md]: crate::guide::databases",
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
@@ -1375,7 +1406,8 @@ pub mod tracing {}
     doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md]: crate::guide::retry",
-    doc = "[sdks.md]: crate::guide::sdks",
+    doc = "[sdks.md#an-sdk-without-retries]: crate::guide::sdks#an-sdk-without-retries",
+    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[servers.md#the-order]: crate::guide::servers#the-order",
     doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
@@ -1390,11 +1422,19 @@ pub mod troubleshooting {}
     doc = "[CHANGELOG.md]: crate::guide::changelog",
     doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
+    doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[batching.md]: crate::guide::batching",
+    doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[caching.md]: crate::guide::caching",
+    doc = "[clients.md]: crate::guide::clients",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
+    doc = "[consumers.md#the-rules]: crate::guide::consumers#the-rules",
     doc = "[coordination.md]: crate::guide::coordination",
+    doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
     doc = "[databases.md]: crate::guide::databases",
+    doc = "[databases.md#with-deadpool-postgres]: crate::guide::databases#with-deadpool-postgres",
+    doc = "[degradation.md#a-second-service]: crate::guide::degradation#a-second-service",
     cfg_attr(
         docsrs,
         doc = "[etcd/README.md#keep-alive]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html#keep-alive"
@@ -1404,10 +1444,15 @@ pub mod troubleshooting {}
     doc = "[features.md#one-copy-of-metrics]: crate::guide::features#one-copy-of-metrics",
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
+    doc = "[grpc.md]: crate::guide::grpc",
     doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
     doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
+    doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
     doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
+    doc = "[layers.md]: crate::guide::layers",
+    doc = "[limits.md]: crate::guide::limits",
+    doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
     cfg_attr(
         not(feature = "coordination"),
         doc = "[mainstay::coordination::QuorumLease]: crate::guide::features"
@@ -1422,9 +1467,12 @@ pub mod troubleshooting {}
         doc = "[mainstay::http::KeyHeader#nested-routers]: crate::guide::features"
     ),
     doc = "[mainstay::http::KeyHeader#nested-routers]: crate::http::KeyHeader#nested-routers",
+    doc = "[migrating.md]: crate::guide::migrating",
+    doc = "[migrating.md#towers-layers]: crate::guide::migrating#towers-layers",
     doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
     doc = "[operations.md#from-a-symptom-to-its-cause]: crate::guide::operations#from-a-symptom-to-its-cause",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
+    doc = "[operations.md#metrics]: crate::guide::operations#metrics",
     cfg_attr(
         docsrs,
         doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
@@ -1441,11 +1489,13 @@ pub mod troubleshooting {}
     ),
     doc = "[postgres/operations.md#logical-replication]: crate::guide::elsewhere#stores-postgres-docs-operations-md",
     doc = "[recipes.md]: crate::guide::recipes",
+    doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
     cfg_attr(
         docsrs,
         doc = "[redis/README.md#a-cluster]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#a-cluster"
     ),
     doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
+    doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     cfg_attr(
         docsrs,
@@ -1454,12 +1504,15 @@ pub mod troubleshooting {}
     doc = "[saga/README.md]: crate::guide::elsewhere#crates-saga-readme-md",
     doc = "[scheduled-jobs.md#in-a-process-that-exits]: crate::guide::scheduled_jobs#in-a-process-that-exits",
     doc = "[scheduled-jobs.md#in-a-service-that-keeps-running]: crate::guide::scheduled_jobs#in-a-service-that-keeps-running",
-    doc = "[servers.md#behind-nginx]: crate::guide::servers#behind-nginx",
+    doc = "[sdks.md]: crate::guide::sdks",
+    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#limits-of-idempotency-keys]: crate::guide::servers#limits-of-idempotency-keys",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[servers.md#your-other-middleware]: crate::guide::servers#your-other-middleware",
+    doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
     doc = "[stacks.toml]: crate::guide::stack_settings",
     doc = "[status.md]: crate::guide::status",
+    doc = "[tracing.md]: crate::guide::tracing",
     doc = "[tracing.md#how-do-i]: crate::guide::tracing#how-do-i",
     doc = ""
 )]

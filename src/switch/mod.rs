@@ -69,7 +69,7 @@
 //! | Metric | Meaning |
 //! |---|---|
 //! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="switch"` |
-//! | `mainstay_switch_off_share` | the share of the users for whom the feature is off, from 0 to 1 |
+//! | `mainstay_switch_off_share` | the share of the users for whom the feature is off, from 0 to 1. Switches with one name add up, such as those of a `PerKeyLayer` |
 //!
 //! # In a stack
 //! Place it inside the fallback. Place it outside of a cache, so that off takes effect at once. In
