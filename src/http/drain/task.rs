@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Buf;
@@ -43,6 +43,8 @@ pub(super) struct Drains {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum DrainEnd {
     Drained,
+    /// The body returned an error, so hyper closes the connection.
+    Failed,
     Cut,
 }
 
@@ -90,7 +92,7 @@ impl Drains {
             drop(permit);
             let end = in_time.unwrap_or(DrainEnd::Cut);
             match end {
-                DrainEnd::Drained => self.drained.increment(1),
+                DrainEnd::Drained | DrainEnd::Failed => self.drained.increment(1),
                 DrainEnd::Cut => self.cut.increment(1),
             }
             end
@@ -116,7 +118,8 @@ async fn discard(mut body: impl Body + Unpin) -> DrainEnd {
         let next = poll_fn(|cx| poll_frame_size(&mut body, cx));
         match timeout(IDLE_MAX, next).await {
             // An empty frame counts too, so that the loop always ends.
-            Ok(Some(size)) => bytes = bytes.saturating_add(size.max(1)),
+            Ok(Some(Ok(size))) => bytes = bytes.saturating_add(size.max(1)),
+            Ok(Some(Err(_))) => return DrainEnd::Failed,
             Ok(None) => break,
             Err(_elapsed) => return DrainEnd::Cut,
         }
@@ -124,8 +127,11 @@ async fn discard(mut body: impl Body + Unpin) -> DrainEnd {
     DrainEnd::Drained
 }
 
-/// Discards the next frame, and returns its size. Returns `None` if the body has ended or failed.
-fn poll_frame_size(body: &mut (impl Body + Unpin), cx: &mut Context<'_>) -> Poll<Option<usize>> {
-    let frame = ready!(Pin::new(body).poll_frame(cx)).and_then(Result::ok);
-    Poll::Ready(frame.map(|frame| frame.data_ref().map_or(0, Buf::remaining)))
+/// Discards the next frame, and returns its size. Returns `None` if the body has ended.
+fn poll_frame_size<B: Body + Unpin>(
+    body: &mut B,
+    cx: &mut Context<'_>,
+) -> Poll<Option<Result<usize, B::Error>>> {
+    let frame = Pin::new(body).poll_frame(cx);
+    frame.map_ok(|frame| frame.data_ref().map_or(0, Buf::remaining))
 }

@@ -11,7 +11,7 @@ use mainstay::http::{DrainBodyLayer, DrainedBody};
 use tokio::time::{Instant, sleep};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
-use super::{LONG, SHORT, Upload, announces_close, call, reject, upload};
+use super::{LONG, SHORT, Upload, announces_close, call, metered, reject, upload};
 use crate::support::{Broken, MS};
 
 #[tokio::test(start_paused = true)]
@@ -70,6 +70,15 @@ async fn chunked_body_closes_only_if_its_end_is_late() {
             assert_eq!(start.elapsed(), delay * MS);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn broken_chunked_body_announces_the_close() {
+    let (layer, metrics) = metered(DrainBodyLayer::new);
+    let (client, request) = upload(None);
+    client.0.send(Err(Broken)).unwrap();
+    assert!(announces_close(&reject(&layer, request).await));
+    assert_eq!(metrics.changes(), ["drain_bodies_total{drained} 1"]);
 }
 
 #[tokio::test(start_paused = true)]
