@@ -55,6 +55,11 @@ type Transport = Client<HttpConnector, UploadBody<ReplayBody<Body>>>;
 /// The longest pause in an upload. An upload that makes progress has no time limit.
 const UPLOAD_IDLE: Duration = Duration::from_secs(10);
 
+/// In seconds. Without buckets, the exporter computes summaries, whose upkeep can delay requests.
+const BUCKETS: [f64; 14] = [
+    0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0,
+];
+
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let mut arguments = Arguments::read()?;
@@ -62,7 +67,9 @@ async fn main() -> Result<(), BoxError> {
         arguments.services = test_services().await?;
     }
     // Before the layers are made, which register their metrics.
-    let metrics = PrometheusBuilder::new().install_recorder()?;
+    let metrics = PrometheusBuilder::new()
+        .set_buckets(&BUCKETS)?
+        .install_recorder()?;
     tokio::spawn(drain_samples(metrics.clone()));
     let registry = Registry::new();
     let health = Health::new(&registry);

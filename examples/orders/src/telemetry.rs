@@ -15,6 +15,11 @@ use tracing_subscriber::prelude::*;
 
 use crate::environment::Environment;
 
+/// In seconds. Without buckets, the exporter computes summaries, whose upkeep can delay requests.
+const BUCKETS: [f64; 14] = [
+    0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 25.0, 50.0, 100.0,
+];
+
 pub(crate) struct Telemetry {
     pub(crate) metrics: PrometheusHandle,
     traces: SdkTracerProvider,
@@ -40,7 +45,9 @@ impl Telemetry {
             .with_filter(LevelFilter::INFO);
         tracing_subscriber::registry().with(logs).with(spans).init();
 
-        let metrics = PrometheusBuilder::new().install_recorder()?;
+        let metrics = PrometheusBuilder::new()
+            .set_buckets(&BUCKETS)?
+            .install_recorder()?;
         Ok(Self { metrics, traces })
     }
 
