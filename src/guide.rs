@@ -1000,6 +1000,7 @@ pub mod limits {}
     doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
+    doc = "[retry.md#defaults]: crate::guide::retry#defaults",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
     doc = "[servers.md#overload]: crate::guide::servers#overload",
@@ -1434,6 +1435,7 @@ pub mod troubleshooting {}
     doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[databases.md#with-deadpool-postgres]: crate::guide::databases#with-deadpool-postgres",
+    doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
     doc = "[degradation.md#a-second-service]: crate::guide::degradation#a-second-service",
     cfg_attr(
         docsrs,

@@ -16,6 +16,8 @@ tokio::task_local! {
 ///
 /// An HTTP or gRPC response has the mark in its extensions. For a value of any other type, use
 /// [`watch`](Self::watch).
+///
+/// Its `Debug` text quotes the error, which can contain a URL with a secret in its query.
 #[derive(Clone, Debug)]
 pub struct Degraded {
     pub(crate) layer: Name,

@@ -1,12 +1,14 @@
 use std::future::{Ready, ready};
 
+use futures::future::join_all;
 use mainstay::Kind;
 use mainstay::quota::{QuotaConfig, QuotaLayer, Rate};
-use mainstay::retry::{RetryLayer, Unlimited};
+use mainstay::retry::{RetryConfig, RetryLayer, Unlimited};
+use tokio::time::{Instant, sleep};
 use tower::load_shed::error::Overloaded;
 use tower::retry::Policy;
 use tower::timeout::error::Elapsed;
-use tower::{Layer as _, ServiceBuilder};
+use tower::{Layer as _, Service, ServiceBuilder};
 
 use super::*;
 use crate::migrating::situations::{self, Situation};
@@ -124,4 +126,51 @@ async fn quota_delays_every_call_that_towers_limit_delays() {
         let difference = after.elapsed.abs_diff(before.elapsed);
         assert!(difference <= period, "{situation:?}: {difference:?}");
     }
+}
+
+/// Returns a service that refuses connections for `outage`. A successful call takes 200 ms.
+fn restarting(outage: Duration) -> Prices<io::Error> {
+    let start = Instant::now();
+    Prices::new(service_fn(move |item| async move {
+        if start.elapsed() < outage {
+            sleep(ms(1)).await;
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
+        sleep(ms(200)).await;
+        Ok(item)
+    }))
+}
+
+async fn successes_of_100(service: impl Service<u32> + Clone) -> usize {
+    let results = join_all((0..100).map(|item| service.clone().oneshot(item))).await;
+    results.iter().filter(|result| result.is_ok()).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_towers_limit_delays_refused_connections() {
+    let limit = ServiceBuilder::new().buffer(100).rate_limit(5, ms(1000));
+    let before = limit.service(restarting(ms(1500)));
+    assert_eq!(successes_of_100(before).await, 90);
+
+    let kept = limit.service(protect(restarting(ms(1500))).unwrap());
+    assert_eq!(successes_of_100(kept).await, 90);
+
+    let quota = QuotaLayer::new("prices", Rate::per_second(5)).unwrap();
+    let replaced = (quota, mainstay::error::layer()).layer(restarting(ms(1500)));
+    assert_eq!(successes_of_100(replaced).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_around_towers_limit_need_a_long_ready_max() {
+    let successes = async |config| {
+        let service = ServiceBuilder::new()
+            .layer(RetryLayer::new("prices", config).unwrap().budget(Unlimited))
+            .layer(mainstay::error::layer())
+            .concurrency_limit(5)
+            .service(restarting(ms(1)));
+        successes_of_100(service).await
+    };
+    let config = || RetryConfig::from(4);
+    assert_eq!(successes(config()).await, 95);
+    assert_eq!(successes(config().ready_max(Duration::MAX)).await, 100);
 }
