@@ -5,7 +5,8 @@ use std::time::Duration;
 pub fn stack() -> Result<FunctionStack, mainstay::ConfigError> {
     let stack = Stack::plain_client("github")
         .timeout(Duration::from_secs(30))
-        .without_retry();
+        .without_retry()
+        .without_bulkhead();
     Ok(stack.build()?.into())
 }
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 pub fn stack() -> Result<FunctionStack, mainstay::ConfigError> {
     let stack = Stack::plain_client("openai")
         .timeout(Duration::from_secs(600))
-        .without_retry();
+        .without_retry()
+        .without_bulkhead();
     Ok(stack.build()?.into())
 }
 

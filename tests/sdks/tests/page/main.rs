@@ -8,6 +8,7 @@ mod without_retries;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use mainstay::stack::Stack;
 use mainstay_sdks as recipes;
 use octocrab::service::middleware::retry::{NoOpRateLimitMetrics, RetryConfig};
@@ -33,6 +34,19 @@ fn slow_call_within_the_timeout_runs_once() {
         let (default, recipe) = compare(sdk, Slow(secs(seconds)), Burst(10));
         assert_eq!((default.failed, default.requests), (0, 10));
         assert_eq!((recipe.failed, recipe.requests), (0, 10));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn burst_above_the_default_bulkhead_is_not_rejected() {
+    for stack in [recipes::openai::stack(), recipes::octocrab::stack()] {
+        let stack = stack.unwrap();
+        let call = || async {
+            tokio::time::sleep(secs(1)).await;
+            std::io::Result::Ok(())
+        };
+        let results = join_all((0..10_001).map(|_| stack.run(call))).await;
+        assert_eq!(results.iter().flatten().count(), 10_001);
     }
 }
 
