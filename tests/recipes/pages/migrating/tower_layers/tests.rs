@@ -47,6 +47,33 @@ async fn port_has_the_results_runs_and_times_of_tower() {
     }
 }
 
+/// Returns a service that is not ready while four calls run. Each call takes 4 s.
+fn limited_to_four() -> Prices<io::Error> {
+    let service = ServiceBuilder::new()
+        .concurrency_limit(4)
+        .service_fn(async |item| {
+            sleep(ms(4000)).await;
+            Ok(item)
+        });
+    Prices::new(service)
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_load_shed_rejects_calls_to_an_unready_service() {
+    let old = ServiceBuilder::new().load_shed().concurrency_limit(64);
+    assert_eq!(successes_of_100(old.service(limited_to_four())).await, 4);
+
+    let start = Instant::now();
+    let port = protect(limited_to_four()).unwrap();
+    assert_eq!(successes_of_100(port).await, 64);
+    assert_eq!(start.elapsed().as_secs(), 64, "far above the timeout");
+
+    let builder = Stack::plain_client("prices").bulkhead(64).own_error();
+    let stack = builder.without_retry().without_breaker().build().unwrap();
+    let shedding = ServiceBuilder::new().load_shed().service(limited_to_four());
+    assert_eq!(successes_of_100(stack.boxed(shedding)).await, 4);
+}
+
 fn is_transient(error: &io::Error) -> bool {
     error.kind() != io::ErrorKind::NotFound
 }
@@ -95,6 +122,19 @@ async fn retry_layer_has_the_results_and_runs_of_a_policy() -> Result<(), Config
         }
     }
     Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_if_does_not_exclude_the_ports_timeouts() {
+    let runs = async |config| {
+        let retry = RetryLayer::new("prices", config).unwrap();
+        let retry = retry.retry_if(|_: &io::Error| false);
+        let port = |inner| retry.layer(protect(inner).unwrap());
+        Situation::SlowCall.through(port).await.runs
+    };
+    let config = || RetryConfig::from(4);
+    assert_eq!(runs(config()).await, [4]);
+    assert_eq!(runs(config().retry_timeouts(false)).await, [1]);
 }
 
 #[tokio::test(start_paused = true)]
