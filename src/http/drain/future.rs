@@ -92,7 +92,7 @@ where
                     announce_close(&mut response);
                     (drain, DELAY_MAX)
                 }
-                Some(drain) if remainder.may_be_empty => (drain, LAST_CHUNK_WAIT),
+                Some(drain) if remainder.may_keep_connection => (drain, LAST_CHUNK_WAIT),
                 _ => {
                     announce_close(&mut response);
                     return Poll::Ready(Ok(response));

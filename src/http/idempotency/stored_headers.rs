@@ -1,7 +1,9 @@
 //! Selects the response headers that are stored.
 
 use http::HeaderMap;
-use http::header::{CONNECTION, HeaderName, HeaderValue};
+use http::header::{HeaderName, HeaderValue};
+
+use crate::http::connection::has_connection_option;
 
 /// Headers that are never stored: connection headers (RFC 9110 §7.6.1), the length, which is
 /// computed from the body, and the marker of a replay.
@@ -86,8 +88,9 @@ impl StoredHeaders {
         &self,
         headers: &'a HeaderMap,
     ) -> impl Iterator<Item = (&'a HeaderName, &'a HeaderValue)> {
+        let is_of_connection = |name: &HeaderName| has_connection_option(headers, name.as_str());
         let fields = headers.iter();
-        fields.filter(|(name, _)| self.keeps(name) && !is_of_connection(name, headers))
+        fields.filter(move |(name, _)| self.keeps(name) && !is_of_connection(name))
     }
 
     /// Removes headers that an earlier version or another configuration has stored.
@@ -112,19 +115,10 @@ impl StoredHeaders {
     }
 }
 
-/// Returns true if `Connection` names the header.
-fn is_of_connection(name: &HeaderName, headers: &HeaderMap) -> bool {
-    let lines = headers.get_all(CONNECTION).into_iter();
-    let mut options = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
-    options.any(|option| {
-        option
-            .trim_ascii()
-            .eq_ignore_ascii_case(name.as_str().as_bytes())
-    })
-}
-
 #[cfg(test)]
 mod tests {
+    use http::header::CONNECTION;
+
     use super::*;
 
     fn stored(rule: &StoredHeaders, names: &[&str]) -> Vec<String> {

@@ -28,13 +28,18 @@ fn draining(app: Router) -> Router {
 
 /// Connects to `app`, and sends the head of a POST.
 async fn start_post(app: Router, headers: &str) -> DuplexStream {
-    let (mut client, server) = tokio::io::duplex(1024);
+    let mut client = connect(&http1::Builder::new(), app);
+    send_head(&mut client, headers).await;
+    client
+}
+
+fn connect(builder: &http1::Builder, app: Router) -> DuplexStream {
+    let (client, server) = tokio::io::duplex(1024);
     let service = hyper::service::service_fn(move |request: Request<_>| {
         let response = app.clone().oneshot(request.map(Body::new));
         async move { Ok::<_, Infallible>(response.await.unwrap()) }
     });
-    tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(server), service));
-    send_head(&mut client, headers).await;
+    tokio::spawn(builder.serve_connection(TokioIo::new(server), service));
     client
 }
 
@@ -120,6 +125,29 @@ async fn connection_is_reused_after_a_small_unread_chunked_body() {
         send_head(&mut client, "transfer-encoding: chunked").await;
     }
     assert_eq!(start.elapsed(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
+async fn half_closing_client_needs_a_header_or_hypers_setting() {
+    for (connection, allows_half_close, gets_response) in [
+        ("close", false, true),
+        ("keep-alive", true, true),
+        ("keep-alive", false, false),
+    ] {
+        let mut builder = http1::Builder::new();
+        let mut client = connect(builder.half_close(allows_half_close), draining(rejecting()));
+        let headers = format!("transfer-encoding: chunked\r\nconnection: {connection}");
+        send_head(&mut client, &headers).await;
+        client.write_all(b"3\r\ntea\r\n0\r\n\r\n").await.unwrap();
+        client.shutdown().await.unwrap();
+        let mut response = String::new();
+        client.read_to_string(&mut response).await.unwrap();
+        assert_eq!(
+            response.starts_with("HTTP/1.1 401"),
+            gets_response,
+            "{connection} {allows_half_close}"
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]

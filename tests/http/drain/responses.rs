@@ -73,6 +73,20 @@ async fn chunked_body_closes_only_if_its_end_is_late() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn chunked_request_that_asks_for_the_close_does_not_wait() {
+    let layer = DrainBodyLayer::new();
+    for (connection, delay) in [("close", 0), ("TE, Close", 0), ("keep-alive", 5)] {
+        let (client, mut request) = upload(None);
+        let value = connection.parse().unwrap();
+        request.headers_mut().insert("connection", value);
+        let start = Instant::now();
+        assert!(announces_close(&reject(&layer, request).await));
+        assert_eq!(start.elapsed(), delay * MS, "{connection}");
+        assert!(client.is_open(), "the drain goes on");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn broken_chunked_body_announces_the_close() {
     let (layer, metrics) = metered(DrainBodyLayer::new);
     let (client, request) = upload(None);
