@@ -13,7 +13,7 @@ ci *steps:
 # Licences, advisories, duplicates; needs cargo-deny.
 deny:
     cargo deny --workspace check
-    cargo deny --manifest-path stores/kubernetes/Cargo.toml check --config deny.toml
+    cargo deny --manifest-path stores/kubernetes/Cargo.toml check
 
 # One table: times of one thread and of two, instructions, locked operations, allocations and clock reads
 # of a call, and the size of its future; of all cases, or of those named.

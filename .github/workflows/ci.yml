@@ -143,7 +143,6 @@ jobs:
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
           manifest-path: stores/kubernetes/Cargo.toml
-          command-arguments: --config deny.toml
 
   # The one check that a branch has to wait for, whatever jobs there are.
   required:
