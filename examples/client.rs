@@ -25,7 +25,7 @@ async fn main() -> Result<(), BoxError> {
     // Build one stack for each service, and keep it: it holds the retry budget and the circuit.
     let greeter = Stack::client("greeter")
         .timeout(Duration::from_secs(5)) // for each attempt
-        .deadline(Duration::from_secs(15)) // for the whole call
+        .deadline(Duration::from_secs(15)) // for the whole call, including the body
         .build()?;
 
     for call in 1..=5 {
