@@ -18,6 +18,7 @@ mod standby;
 mod support;
 mod tenants;
 mod time_limits;
+mod timed_out_finish;
 mod transactions;
 mod upgrade;
 mod versions;
