@@ -143,6 +143,33 @@ async fn first_campaigns_for_a_new_lock_cause_no_error() {
     assert!(!log.contains("ERROR"), "{log}");
 }
 
+/// A loser that slept through the winner's hold would run a scheduled job again.
+#[tokio::test]
+async fn loser_of_a_race_checks_again_within_250_ms() {
+    let postgres = Postgres::start().await;
+    postgres.database().await;
+    let database = Database::new(postgres.patient_pool());
+    let mut client = postgres.patient_pool().get().await.unwrap();
+    let create = "INSERT INTO mainstay.leases (name, token) VALUES ('job', 0)";
+    client.batch_execute(create).await.unwrap();
+    // The winner has locked the row, and has not committed its term yet.
+    let winner = client.transaction().await.unwrap();
+    let lock = "SELECT FROM mainstay.leases FOR UPDATE";
+    winner.batch_execute(lock).await.unwrap();
+    for seconds in [21, 60, 3600] {
+        let timing = Timing::new(TimingConfig::default().ttl(seconds * TTL)).unwrap();
+        let mut loser = lease(&database, "job").timing(timing);
+        for _ in 0..3 {
+            let lost = loser.acquire(None).await;
+            let Err(AcquireError::Taken { retry, .. }) = lost else {
+                panic!("{lost:?}");
+            };
+            assert!(!loser.found_leader());
+            assert!(retry <= Duration::from_millis(250), "{seconds}: {retry:?}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn tokens_are_exhausted_at_the_largest_bigint() {
     let postgres = Postgres::start().await;
