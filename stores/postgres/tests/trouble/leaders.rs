@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use mainstay::coordination::LeaseStore as _;
+use mainstay::coordination::{AcquireError, LeaseStore as _};
 use mainstay_postgres::{Database, Error, PostgresLease};
 use mainstay_store_tests::Proxy;
 use tokio::time::sleep;
 use tokio_postgres::IsolationLevel::{ReadCommitted, RepeatableRead, Serializable};
 
+use super::support::events::Events;
 use super::support::{IS_14_OR_LATER, Postgres, pool};
 use super::{count, eventually, timing};
 
@@ -171,4 +172,41 @@ async fn fence_reads_the_clock_at_the_check() {
             transaction.rollback().await.unwrap();
         }
     }
+}
+
+#[tokio::test]
+async fn failed_release_warns_only_if_the_lease_was_granted() {
+    const BREAK: &str = "ALTER TABLE mainstay.leases ADD CONSTRAINT broken CHECK (false) NOT VALID";
+    const REPAIR: &str = "ALTER TABLE mainstay.leases DROP CONSTRAINT broken";
+    let postgres = Postgres::start().await;
+    let (events, pool) = (Events::capture(), postgres.patient_pool());
+    let admin = pool.get().await.unwrap();
+    let database = Database::new(pool);
+    let mut lease = PostgresLease::new(&database, "a")
+        .unwrap()
+        .timing(timing(60));
+    let fail_to_acquire = async |lease: &mut PostgresLease| {
+        for _ in 0..3 {
+            let failed = lease.acquire(None).await;
+            let is_unavailable = matches!(failed, Err(AcquireError::Unavailable { .. }));
+            assert!(is_unavailable, "{failed:?}");
+        }
+        lease.release().await;
+        assert_eq!(events.warnings("lease not released"), 0);
+    };
+    // The tables do not exist yet.
+    fail_to_acquire(&mut lease).await;
+    database.migrate().await.unwrap();
+    lease.acquire(None).await.unwrap();
+    lease.release().await;
+
+    // The row can be read, but not written.
+    admin.batch_execute(BREAK).await.unwrap();
+    fail_to_acquire(&mut lease).await;
+    admin.batch_execute(REPAIR).await.unwrap();
+
+    lease.acquire(None).await.unwrap();
+    admin.batch_execute(BREAK).await.unwrap();
+    lease.release().await;
+    assert_eq!(events.warnings("lease not released"), 1);
 }
