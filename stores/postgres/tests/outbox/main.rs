@@ -12,6 +12,7 @@ mod set_aside;
 mod slow;
 #[path = "../support/mod.rs"]
 mod support;
+mod suspects;
 mod telemetry;
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
