@@ -1,7 +1,8 @@
 //! A relay after an outage of its service, and during one of its database.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use mainstay::{Executed, Failure, Kind, Outcome, Pushback, Rejection};
@@ -65,6 +66,50 @@ async fn first_delivery_after_an_outage_ends_the_backoff() {
     assert_eq!(poisoned().await, 2);
     let limited = "payload = 'limited' AND attempts = 6";
     assert_eq!(fixture.count("messages", limited).await, 1);
+}
+
+#[tokio::test]
+async fn message_has_all_of_its_attempts_after_an_outage() {
+    const ATTEMPTS: u32 = 5;
+    // The attempts in the outage, and the failures of one message after it.
+    for (outage, failures) in [(3, 4), (5, 1), (5, 4), (12, 4), (5, u32::MAX)] {
+        let fixture = Fixture::new().await;
+        let messages = ["good", "good", "flaky"].map(|payload| Message::new("t", payload));
+        fixture.commit(messages).await;
+        let is_back = Arc::new(AtomicBool::new(false));
+        let calls = Arc::new(AtomicU32::new(0));
+        let (works, flaky_calls) = (Arc::clone(&is_back), Arc::clone(&calls));
+        let respond = move |delivery: Delivery| {
+            let is_flaky = delivery.message().payload() == "flaky";
+            std::future::ready(if !works.load(Relaxed) {
+                Err("refused".into())
+            } else if is_flaky && flaky_calls.fetch_add(1, Relaxed) < failures {
+                Err("busy".into())
+            } else {
+                Ok(())
+            })
+        };
+        let config = quick()
+            .lease(HOUR)
+            .attempts(NonZeroU32::new(ATTEMPTS).unwrap());
+        let relay = Received::default().relay(&fixture.outbox, config, respond);
+        let has_failed = format!("state = 0 AND attempts >= {outage}");
+        eventually(async || fixture.count("messages", &has_failed).await == 3).await;
+
+        is_back.store(true, Relaxed);
+        eventually(async || fixture.count("messages", "state = 0").await == 0).await;
+        relay.abort();
+        let set_aside = fixture.count("messages", "state = 2").await;
+        assert_eq!(
+            set_aside,
+            i64::from(failures >= ATTEMPTS),
+            "{outage}, {failures}"
+        );
+        assert!(
+            calls.load(Relaxed) > failures.min(ATTEMPTS - 1),
+            "{calls:?}"
+        );
+    }
 }
 
 #[tokio::test]
