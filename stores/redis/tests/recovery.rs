@@ -7,8 +7,9 @@ use std::error::Error as _;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use mainstay::coordination::{AcquireError, LeaseStore as _, TimingConfig};
 use mainstay::idempotency::{Claimed, Store as _};
-use mainstay_redis::{Connection, RedisConfig, RedisConnection, RedisStore};
+use mainstay_redis::{Connection, RedisConfig, RedisConnection, RedisLease, RedisStore};
 use mainstay_store_tests::{Engine, Proxy, redis, sentinel};
 use tokio::time::{sleep, timeout};
 
@@ -41,6 +42,47 @@ async fn stores_leave_a_primary_that_became_a_replica() {
     manager.claim(&claim()).await.unwrap_err();
     name.redirect(new.server.address());
     tokio::join!(serves(&own), serves(&confirmed), serves(&manager));
+}
+
+/// Returns a lease that waits for `replicas`, and that does not expire during a test.
+fn lease<C: Connection>(connection: C, replicas: u32) -> RedisLease<C> {
+    let timing = TimingConfig::default().ttl(Duration::from_secs(600));
+    let config = RedisConfig::default().timing(timing).replicas(replicas);
+    RedisLease::new("report", connection, config).unwrap()
+}
+
+async fn finds_leader(follower: &mut RedisLease<impl Connection>) {
+    let is_taken = async || {
+        matches!(
+            follower.acquire(None).await,
+            Err(AcquireError::Taken { .. })
+        )
+    };
+    eventually(is_taken).await;
+}
+
+/// A request for a lock that is held writes nothing, so the replica rejects only its `WAIT`.
+#[tokio::test]
+async fn followers_leave_a_primary_that_became_a_replica() {
+    let old = redis(&[]).await;
+    let new = replica_of(old.server.address().port()).await;
+    let name = Proxy::new(old.server.address()).await;
+    let url = format!("redis://{}/", name.address());
+    let mut leader = lease(connect(name.address()).await, 0);
+    let mut own = lease(RedisConnection::open(url).await.unwrap(), 1);
+    let mut manager = lease(connect(name.address()).await, 1);
+    let first = leader.acquire(None).await.unwrap().token;
+    tokio::join!(finds_leader(&mut own), finds_leader(&mut manager));
+
+    assert_eq!(tell(&old, "FAILOVER").await, "OK");
+    eventually(async || tell(&new, "INFO replication").await.contains("role:master")).await;
+    name.redirect(new.server.address());
+    tokio::join!(finds_leader(&mut own), finds_leader(&mut manager));
+
+    eventually(async || leader.renew().await.is_ok()).await;
+    leader.release().await;
+    let leads = async || own.acquire(None).await.is_ok_and(|next| next.token > first);
+    eventually(leads).await;
 }
 
 #[tokio::test]
