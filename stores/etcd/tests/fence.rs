@@ -4,12 +4,16 @@ pub mod support;
 
 use std::time::Duration;
 
-use etcd_client::{Compare, CompareOp, Txn, TxnOp};
-use mainstay::coordination::{FencingToken, LeaseStore as _};
-use mainstay_etcd::{Fence, FenceError, Observer};
-use tokio::time::timeout;
+use etcd_client::{Client, Compare, CompareOp, Txn, TxnOp};
+use mainstay::coordination::{FencingToken, LeaseStore as _, TimingConfig};
+use mainstay_etcd::{EtcdConfig, EtcdLease, Fence, FenceError, Observer};
+use mainstay_store_tests::Proxy;
+use tokio::time::{self, timeout};
 
-use support::{config, connect, lease, start};
+use support::{Member, config, connect, lease, start};
+
+/// A ttl that only a paused clock reaches.
+const LONG_TTL: Duration = Duration::from_secs(600);
 
 fn put(value: &str) -> Txn {
     Txn::new().and_then([TxnOp::put("balance", value, None)])
@@ -96,6 +100,62 @@ async fn observer_follows_the_leader_through_a_restart() {
         lease.release().await;
         assert_eq!(observer.changed().await, None);
     }
+}
+
+fn long_config() -> EtcdConfig {
+    TimingConfig::default().ttl(LONG_TTL).into()
+}
+
+/// Returns an observer whose watch passes the first proxy. Its later requests pass the second one.
+async fn split_observer(etcd: &Member, name: &str) -> (Observer, [Proxy; 2]) {
+    let watches = Proxy::new(etcd.address()).await;
+    let reads = Proxy::new(etcd.address()).await;
+    let url = |proxy: &Proxy| format!("http://{}", proxy.address());
+    let client = Client::connect([url(&watches)], None).await.unwrap();
+    let mut observer = Observer::new(name, client.clone(), long_config()).unwrap();
+    assert_eq!(observer.changed().await, None);
+    client.add_endpoint(url(&reads)).await.unwrap();
+    client.remove_endpoint(url(&watches)).await.unwrap();
+    (observer, [watches, reads])
+}
+
+/// Begins a term, and asserts that the observer returns it long before another ttl has passed.
+async fn assert_finds_new_leader(etcd: &Member, name: &str, observer: &mut Observer) {
+    let client = connect([etcd.address()]).await;
+    let mut lease = EtcdLease::new(name, client, long_config()).unwrap();
+    let token = lease.acquire(None).await.unwrap().token;
+    let leader = timeout(LONG_TTL / 30, observer.changed()).await;
+    assert_eq!(leader.expect("a change").unwrap().token(), token);
+}
+
+#[tokio::test]
+async fn dropped_calls_do_not_keep_an_observer_on_a_silent_watch() {
+    let etcd = start().await;
+    for calls in [1, 9, 540] {
+        let name = format!("after-{calls}");
+        let (mut observer, [watches, _reads]) = split_observer(&etcd, &name).await;
+        watches.freeze();
+        time::pause();
+        for _ in 0..calls {
+            let tick = LONG_TTL * 9 / 10 / calls;
+            timeout(tick, observer.changed()).await.unwrap_err();
+        }
+        time::advance(LONG_TTL / 10).await;
+        time::resume();
+        assert_finds_new_leader(&etcd, &name, &mut observer).await;
+    }
+}
+
+#[tokio::test]
+async fn observer_keeps_its_watch_if_a_read_is_dropped() {
+    let etcd = start().await;
+    let (mut observer, [_watches, reads]) = split_observer(&etcd, "a").await;
+    reads.freeze();
+    time::pause();
+    let tick = LONG_TTL + Duration::from_secs(1);
+    timeout(tick, observer.changed()).await.unwrap_err();
+    time::resume();
+    assert_finds_new_leader(&etcd, "a", &mut observer).await;
 }
 
 #[tokio::test]
