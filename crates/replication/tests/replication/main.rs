@@ -11,3 +11,4 @@ mod linearizable;
 mod register;
 mod repair;
 mod simulation;
+mod warnings;
