@@ -59,8 +59,8 @@ WITH_TESTS = VERSIONS[-2:]
 # These come from the released commit, if it has them. Some tests read a page.
 TAKEN = re.compile(
     r"examples/(?!\w+/Cargo\.)|tests/(?!\w+/Cargo\.)|docs/(settings\.toml|stacks\.)"
-    r"|docs/(breaker|caching|clients|coordination|databases|first-steps|migrating|recipes|retry)\.md"
-    r"|docs/(scheduled-jobs|servers|tracing)\.md"
+    r"|docs/(any-service|breaker|bulkhead|caching|clients|coordination|databases|first-steps|grpc|idempotency)\.md"
+    r"|docs/(limits|migrating|recipes|retry|scheduled-jobs|servers|testing|tracing)\.md"
     r"|stores/\w+/README\.md|crates/saga/README\.md"
     r"|interop/src/|(stores|crates)/[^/]+/(tests|examples)/|stores/(kit|examples)/src/"
 )
