@@ -6,8 +6,8 @@
 2. All packages compile with all their features, with the lowest version of each direct dependency that resolves.
    One dependency can raise the version of another, so single features and crates are checked too.
 3. Their docs build with the flag of docs.rs, and have no dead link.
-4. The programs of the README and of docs/first-steps.md run against the unpacked packages, and against the clone's
-   git URL and tag.
+4. The programs of the README, of docs/first-steps.md and of some further sections run against the unpacked packages,
+   and against the clone's git URL and tag.
 """
 
 import json
@@ -27,17 +27,25 @@ ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 URL = "https://example.com/owner/mainstay"
 PAGES = ["README.md", "docs/first-steps.md"]
-# The Rust blocks of these pages, in their order.
-FIRST_PROGRAMS = ["layers", "client", "axum_route", "function", "server"]
+# Each of these sections adds its first program.
+SECTIONS = [
+    ("docs/grpc.md", "A service and a client"),
+    ("docs/any-service.md", "A function with a key"),
+    ("docs/servers.md", "All six layers"),
+    ("docs/testing.md", "A leader lock"),
+]
+# The Rust blocks of these pages and sections, in their order.
+FIRST_PROGRAMS = ["client", "axum_route", "layers", "function", "server"]
 OTHER_PROGRAMS = [
     "existing_app",
-    "tonic_service",
     "trace_id",
     "keys_server",
     "keys_client",
+    "careful_client",
+    "leader",
+    "tonic_service",
     "messages",
     "six_layers",
-    "leader",
     "lost_lock",
 ]
 # The bodies of `main` for the blocks that have none.
@@ -94,6 +102,16 @@ def write_package(folder: Path, dependencies: str, unpacked: dict[str, Path]) ->
     (folder / "src/bin").mkdir(parents=True, exist_ok=True)
     (folder / "src/lib.rs").touch()
     (folder / "Cargo.toml").write_text(f"{HEAD}{dependencies}\n[patch.crates-io]\n{patches}", encoding="utf-8")
+
+
+def text_of_programs(crate: Path) -> str:
+    """Returns the PAGES, and each of the SECTIONS up to the end of its first program."""
+    parts = [(crate / page).read_text(encoding="utf-8") for page in PAGES]
+    for page, heading in SECTIONS:
+        text = (crate / page).read_text(encoding="utf-8")
+        text = text[text.index(f"# {heading}\n") :]
+        parts.append(text[: next(block for block in BLOCK.finditer(text) if block[1].startswith("rust")).end()])
+    return "\n".join(parts)
 
 
 def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> None:
@@ -219,7 +237,7 @@ def main() -> None:
     unpacked = unpack(clone, version, folder / "unpacked")
     check_lowest(folder / "lowest", unpacked)
     check_docs(folder / "lowest", unpacked)
-    text = "\n".join((unpacked["mainstay"] / page).read_text(encoding="utf-8") for page in PAGES)
+    text = text_of_programs(unpacked["mainstay"])
     run_first_programs(folder / "from-packages", text, {"mainstay": unpacked["mainstay"]})
     run_with_features(folder / "from-packages", text)
     from_git = text.replace("mainstay = { ", f'mainstay = {{ git = "{clone.as_uri()}", tag = "v{version}", ')

@@ -4,13 +4,13 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::{env, fs};
 
-const PAGE: &str = "../../docs/servers.md";
+const PAGE: &str = "../../docs/idempotency.md";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={PAGE}");
     let page = fs::read_to_string(PAGE)?;
     let blocks = page.split("```rust,ignore").skip(1);
     let code: String = blocks.filter_map(|rest| rest.split("```").next()).collect();
-    fs::write(PathBuf::from(env::var("OUT_DIR")?).join("servers.rs"), code)?;
+    fs::write(PathBuf::from(env::var("OUT_DIR")?).join("page.rs"), code)?;
     Ok(())
 }

@@ -12,16 +12,20 @@ const PAGES: [(&str, &str); 3] = [
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 10] = [
+const PAGES_BY_SECTION: [(&str, &str); 14] = [
     ("", "../../docs/recipes.md"),
+    ("any-service-", "../../docs/any-service.md"),
     ("batch-mode-", "../../docs/batch-mode.md"),
     ("clients-", "../../docs/clients.md"),
     ("first-steps-", "../../docs/first-steps.md"),
     ("grpc-", "../../docs/grpc.md"),
+    ("idempotency-", "../../docs/idempotency.md"),
     ("migrating-", "../../docs/migrating.md"),
+    ("retry-", "../../docs/retry.md"),
     ("scheduled-jobs-", "../../docs/scheduled-jobs.md"),
     ("servers-", "../../docs/servers.md"),
     ("status-", "../../docs/status.md"),
+    ("testing-", "../../docs/testing.md"),
     ("tracing-", "../../docs/tracing.md"),
 ];
 

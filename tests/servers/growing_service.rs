@@ -1,5 +1,7 @@
-//! The table "When the service grows" of `docs/first-steps.md`, with one test for each row.
-//! Some rows of other pages are tested in the same way.
+//! The guide's short advice for a service that grows.
+//!
+//! A comment `Row of <page>: <first column>` ties a test to a row of a table, and a comment
+//! `Line of <page>: <first words>` to a line of text. The test must contain that advice's code.
 
 use std::future::{pending, ready};
 use std::sync::Arc;
@@ -90,49 +92,41 @@ async fn successes(app: &Router, requests: usize) -> usize {
 }
 
 #[test]
-fn each_row_has_a_test_that_contains_its_code() {
-    let page = include_str!("../../docs/first-steps.md");
-    let (_, section) = page.split_once("## When the service grows").unwrap();
-    let rows = section.lines().filter_map(|line| line.strip_prefix("| "));
-    let rows: Vec<_> = rows.skip(1).collect();
+fn each_piece_of_advice_has_the_tested_code() {
     let source = include_str!("growing_service.rs");
-    let tests: Vec<_> = source.split("\n// Row: ").skip(1).collect();
-    assert_eq!(rows.len(), tests.len());
-
-    for (row, test) in rows.into_iter().zip(tests) {
-        assert_tests_row(test, row);
-    }
-}
-
-#[test]
-fn rows_of_other_pages_have_the_tested_code() {
-    let source = include_str!("growing_service.rs");
-    for test in source.split("\n// Row of ").skip(1) {
-        let (path, test) = test.split_once(": ").unwrap();
-        let need = test.lines().next().unwrap();
+    let mut checked = 0;
+    for test in source.split("\n// ").skip(1) {
+        let comment = test.lines().next().unwrap();
+        let (place, start) = comment.split_once(": ").expect(comment);
+        let (prefix, path) = match place.split_once(" of ") {
+            Some(("Row", path)) => (format!("| {start} | "), path),
+            Some(("Line", path)) => (start.to_owned(), path),
+            _ => panic!("`{comment}` names no row and no line"),
+        };
         let page = std::fs::read_to_string(path).unwrap();
-        let mut rows = page.lines().filter_map(|line| line.strip_prefix("| "));
-        assert_tests_row(test, rows.find(|row| row.starts_with(need)).expect(need));
+        let advice = page.lines().find_map(|line| line.strip_prefix(&prefix));
+        assert_contains_code(test, advice.expect(comment));
+        checked += 1;
     }
+    assert!(checked > 0, "the comments were not found");
 }
 
-/// Checks that the first test in `source` names the row, and contains each piece of its code.
-fn assert_tests_row(source: &str, row: &str) {
-    let test = source.split("\n// Row").next().unwrap();
+/// Checks that `test` contains each piece of code in `advice`.
+fn assert_contains_code(test: &str, advice: &str) {
     let compact = |code: &str| {
         let code = code.replace([' ', '\r', '\n', '\\'], "");
         code.replace(",)", ")") // rustfmt adds this comma
     };
-    let (need, advice) = row.split_once(" | ").unwrap();
-    let without_link = need.split(']').next().unwrap().replace('[', "");
-    assert_eq!(without_link, test.lines().next().unwrap());
     for code in advice.split('`').skip(1).step_by(2) {
         let code = compact(code.trim_end_matches("..)"));
-        assert!(compact(test).contains(&code), "{need}: {code} is untested");
+        assert!(
+            compact(test).contains(&code),
+            "{advice}: {code} is untested"
+        );
     }
 }
 
-// Row: two jobs on the leader
+// Row of docs/coordination.md: run two jobs on the leader
 #[tokio::test(start_paused = true)]
 async fn two_jobs_run_if_joined_or_on_separate_elections() {
     let runs = Runs::default();
@@ -159,7 +153,7 @@ async fn two_jobs_run_if_joined_or_on_separate_elections() {
     assert_eq!(runs.take(), 2);
 }
 
-// Row: a server beside the leader
+// Row of docs/coordination.md: run a server beside the leader
 #[tokio::test(start_paused = true)]
 async fn one_shutdown_ends_the_server_and_the_leader() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -181,7 +175,7 @@ async fn one_shutdown_ends_the_server_and_the_leader() {
     assert!(has_ended.try_recv().is_ok());
 }
 
-// Row: a longer timeout for one route
+// Line of docs/recipes.md: For that, add the route after
 #[tokio::test(start_paused = true)]
 async fn longer_timeout_works_only_outside_the_stack() {
     let timeout = TimeoutLayer::http("export", 120 * SECOND).unwrap();
@@ -198,12 +192,12 @@ async fn longer_timeout_works_only_outside_the_stack() {
     assert_eq!(status(&app, request("/after", &[])).await, 200);
 }
 
-// Row: a second route for a client that sends idempotency keys
+// Row of docs/idempotency.md: protect a second route of a client that sends keys
 #[tokio::test(start_paused = true)]
 async fn keyed_post_runs_once_only_on_protected_routes() {
     let runs = Runs::default();
-    let keys = keys();
-    let protected = || runs.failing_server().route_layer(route(keys.clone()));
+    let once = keys();
+    let protected = || runs.failing_server().route_layer(route(once.clone()));
     let app = Router::new()
         .nest("/charges", protected())
         .nest("/refunds", protected())
@@ -278,7 +272,7 @@ async fn window_of_ten_opens_at_a_failure_with_half_failed() -> Result<(), mains
     Ok(())
 }
 
-// Row: read the state of a layer
+// Row of docs/breaker.md: get the breaker's handle, `circuit`
 #[tokio::test(start_paused = true)]
 async fn handles_show_the_circuit_and_the_calls_in_flight() {
     let layer = BreakerLayer::http("stock", BreakerConfig::default()).unwrap();
@@ -306,7 +300,7 @@ async fn handles_show_the_circuit_and_the_calls_in_flight() {
     assert_eq!(bulkhead.in_flight(), 1);
 }
 
-// Row: two stacks with the same settings
+// Line of docs/clients.md: For two stacks with the same settings
 #[tokio::test(start_paused = true)]
 async fn builders_from_a_closure_do_not_share_their_layers() {
     let runs = Runs::default();
@@ -346,7 +340,7 @@ async fn open_circuit_of_one_host_does_not_affect_another() -> Result<(), mainst
     Ok(())
 }
 
-// Row: let calls wait for the bulkhead
+// Row of docs/bulkhead.md: let calls wait for a limited time
 #[tokio::test(start_paused = true)]
 async fn queued_calls_wait_for_a_permit() {
     let time = 10 * SECOND;
@@ -368,7 +362,7 @@ async fn queued_calls_wait_for_a_permit() {
     assert_eq!(start.elapsed(), SECOND);
 }
 
-// Row: a rate limit
+// Line of docs/limits.md: A rate limit also works as
 #[tokio::test(start_paused = true)]
 async fn rate_limit_rejects_excess_calls() {
     let limit = RateLayer::http("api", Rate::per_second(10)).unwrap();

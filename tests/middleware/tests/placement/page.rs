@@ -1,8 +1,8 @@
-//! The code for axum-login and tower-sessions in `docs/servers.md`.
+//! The code for axum-login and tower-sessions in `docs/idempotency.md`.
 
 mod tests;
 
 use crate::login::{Backend, User};
 use tests::{login, order};
 
-include!(concat!(env!("OUT_DIR"), "/servers.rs"));
+include!(concat!(env!("OUT_DIR"), "/page.rs"));

@@ -1,5 +1,5 @@
-//! The programs of `docs/first-steps.md`. The step `pages` also runs the server and its client as
-//! processes.
+//! The programs of `docs/first-steps.md`, and those that continue them on other pages. The step
+//! `pages` also runs the server and its clients as processes.
 
 /// Records the lines that a program prints on its main thread.
 macro_rules! println {
@@ -72,22 +72,34 @@ mod server {
 mod messages {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/first-steps-with-messages.rs"));
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/any-service-a-function-with-a-key.rs"
+    ));
 }
 
 mod lost_lock {
     mod tests;
 
-    include!(concat!(
-        env!("OUT_DIR"),
-        "/first-steps-when-the-lock-is-lost.rs"
-    ));
+    include!(concat!(env!("OUT_DIR"), "/testing-a-leader-lock.rs"));
 }
 
 mod six_layers {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/first-steps-all-six-layers.rs"));
+    include!(concat!(env!("OUT_DIR"), "/servers-all-six-layers.rs"));
+}
+
+mod write {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/retry-retry-a-write.rs"));
+}
+
+mod roles {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/idempotency-a-check-of-roles.rs"));
 }
 
 mod key_modes;

@@ -33,11 +33,8 @@ pub(super) type Wrap = fn(Channel) -> Result<Client, BoxError>;
 const CHECK: &str = "/grpc.health.v1.Health/Check";
 const LIMIT: Duration = Duration::from_secs(2);
 
-mod first_steps {
-    include!(concat!(
-        env!("OUT_DIR"),
-        "/first-steps-single-layers-in-tonic.rs"
-    ));
+mod service_and_client {
+    include!(concat!(env!("OUT_DIR"), "/grpc-a-service-and-a-client.rs"));
 
     pub(super) const WRAP: super::Wrap = |channel| {
         _ = server;
@@ -64,7 +61,7 @@ fn retry() -> RetryLayer<ByCode, IdempotentMethods, RequestContext> {
 }
 
 pub(super) const OF_THE_GUIDE: &[(&str, Wrap)] = &[
-    ("first-steps.md", first_steps::WRAP),
+    ("grpc.md, a service and a client", service_and_client::WRAP),
     ("grpc.md, your own codes", own_codes::WRAP),
     ("the default stack", |channel| {
         let stack = Stack::tonic_client("stock", reads());

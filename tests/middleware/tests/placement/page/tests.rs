@@ -122,8 +122,8 @@ fn pages_name_the_tested_versions() {
         ("first-steps", "axum-login"),
         ("first-steps", "axum-sqlx-tx"),
         ("first-steps", "tower-sessions"),
-        ("servers", "axum-login"),
-        ("servers", "tower-sessions"),
+        ("idempotency", "axum-login"),
+        ("idempotency", "tower-sessions"),
     ] {
         let (_, rest) = manifest.split_once(&format!("\n{name} = \"")).unwrap();
         let (version, _) = rest.split_once('"').unwrap();

@@ -33,7 +33,7 @@ async fn buy(app: &Router, path: &str, token: &str) -> u16 {
     response.status().as_u16()
 }
 
-/// Adds the layer of "Routes without users" in `docs/servers.md`.
+/// Adds the layer of "Routes without users" in `docs/idempotency.md`.
 fn for_guests(routes: Router, registry: &Registry) -> Router {
     let path = |request: &Request| {
         let OriginalUri(uri) = request.extensions().get()?;
