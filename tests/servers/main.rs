@@ -10,6 +10,7 @@ mod keyed_handlers;
 mod lag;
 mod limits;
 mod notice;
+mod own_timeout;
 mod permits;
 mod retry_page;
 #[path = "../support/mod.rs"]
