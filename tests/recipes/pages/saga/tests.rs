@@ -1,3 +1,5 @@
+mod resent_step;
+
 use std::cell::Cell;
 use std::io;
 use std::time::Duration;
