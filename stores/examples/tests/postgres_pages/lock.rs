@@ -1,0 +1,34 @@
+//! The README's "A job on one replica". `lock_page.rs` is a copy of its code.
+
+use mainstay_store_tests::postgres;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use crate::{PATIENCE, pool};
+
+static JOB_STARTED: Notify = Notify::const_new();
+
+/// The page's job only prints, so this replacement shows that the job runs.
+macro_rules! println {
+    ($($arguments:tt)*) => {{
+        std::println!($($arguments)*);
+        JOB_STARTED.notify_one();
+    }};
+}
+
+include!("lock_page.rs");
+
+#[test]
+fn readme_has_the_tested_code() {
+    assert!(include_str!("../../../postgres/README.md").contains(include_str!("lock_page.rs")));
+}
+
+#[tokio::test]
+async fn job_starts_on_a_new_database() {
+    let engine = postgres(&[]).await;
+    let database = Database::new(pool(&engine).await);
+    tokio::select! {
+        result = run(database) => panic!("the program has ended: {result:?}"),
+        started = timeout(PATIENCE, JOB_STARTED.notified()) => started.expect("no job started"),
+    }
+}
