@@ -52,7 +52,8 @@ use tower::{BoxError, ServiceBuilder};
 
 type Transport = Client<HttpConnector, UploadBody<ReplayBody<Body>>>;
 
-/// The longest pause in an upload. An upload that makes progress has no time limit.
+/// The longest pause in an upload. The timeout can still cut a small upload, or one that waits in
+/// buffers for a slow service: see the docs of `while_uploading`.
 const UPLOAD_IDLE: Duration = Duration::from_secs(10);
 
 /// In seconds. Without buckets, the exporter computes summaries, whose upkeep can delay requests.
@@ -96,6 +97,7 @@ async fn main() -> Result<(), BoxError> {
         // Otherwise one caller's short deadlines could open a service's circuit for all callers.
         .without_deadline()
         .without_timeout() // it would cut long uploads, and each service's stack has a timeout
+        .bulkhead(u32::MAX) // one slow service could fill a limit that all services share
         .registry(&registry)
         .build()?;
     let public = services.layer(entrance).layer(DrainBodyLayer::new());
@@ -149,6 +151,8 @@ fn service(
     let stack = Stack::client(name)
         .timeout(Duration::from_secs(2))
         .map_timeout(|timeout| timeout.while_uploading(UPLOAD_IDLE).expect("above zero"))
+        // Each call holds two sockets, so allow 2,000 open files for each service.
+        .bulkhead(1_000)
         // A caller's idempotency key would permit retries of a POST.
         // Remove this line only if the service checks idempotency keys.
         .map_retry(RetryLayer::ignore_keys)

@@ -1,5 +1,5 @@
-//! The short examples print the output that their first comment shows, and the gateway does not
-//! trust its callers' headers.
+//! The short examples print the output that their first comment shows, and the gateway protects
+//! its services from its callers and from each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -102,27 +102,40 @@ fn readme_lists_every_example() {
     }
 }
 
-/// Starts the gateway in front of `service`. Returns its process and a URL that it forwards.
-async fn start_gateway(service: Router) -> (Child, String) {
+struct Gateway {
+    /// A URL that the gateway forwards.
+    url: String,
+    metrics_url: String,
+    _process: Child,
+}
+
+/// Starts the gateway in front of `service`.
+async fn start_gateway(service: Router) -> Gateway {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(axum::serve(listener, service).into_future());
 
-    let mut gateway = Command::new(&PROGRAMS["gateway"])
+    let mut process = Command::new(&PROGRAMS["gateway"])
         .args(["--port", "0", "--private-port", "0"])
         .arg(format!("shop={address}"))
         .stdout(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
         .unwrap();
-    let mut lines = BufReader::new(gateway.stdout.take().unwrap()).lines();
-    let url = loop {
+    let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
+    let mut text_after = async |prefix: &str| loop {
         let line = lines.next_line().await.unwrap().expect("the gateway ended");
-        if let Some(origin) = line.strip_prefix("listening on ") {
-            break format!("{origin}/shop/orders");
+        if let Some(rest) = line.strip_prefix(prefix) {
+            break rest.to_owned();
         }
     };
-    (gateway, url)
+    let private = text_after("status and metrics on ").await;
+    let origin = text_after("listening on ").await;
+    Gateway {
+        url: format!("{origin}/shop/orders"),
+        metrics_url: format!("http://{private}/metrics"),
+        _process: process,
+    }
 }
 
 /// Sends one request through the gateway, to a service that always fails. Returns the headers of
@@ -133,9 +146,9 @@ async fn forwarded_attempts(method: Method, header: &str, value: &str) -> Vec<He
         sender.send(headers).unwrap();
         StatusCode::BAD_GATEWAY
     });
-    let (_gateway, url) = start_gateway(service).await;
+    let gateway = start_gateway(service).await;
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
-    let request = client.request(method, url).header(header, value);
+    let request = client.request(method, &gateway.url).header(header, value);
     let response = request.send().await.unwrap();
     assert!(response.status().is_server_error(), "{response:?}");
     std::iter::from_fn(|| attempts.try_recv().ok()).collect()
@@ -164,13 +177,14 @@ async fn gateway_forwards_an_upload_that_outlasts_its_timeout() {
     let service = Router::new()
         .route("/orders", post(count_bytes))
         .fallback(pending::<()>);
-    let (_gateway, url) = start_gateway(service).await;
+    let gateway = start_gateway(service).await;
+    let url = &gateway.url;
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
 
     let (sender, mut chunks) = mpsc::unbounded_channel();
     let chunk = || io::Result::Ok(Frame::data(Bytes::from(vec![0; 100_000])));
     let body = StreamBody::new(stream::poll_fn(move |cx| chunks.poll_recv(cx)));
-    let upload = tokio::spawn(client.post(&url).body(reqwest::Body::wrap(body)).send());
+    let upload = tokio::spawn(client.post(url).body(reqwest::Body::wrap(body)).send());
     sender.send(chunk()).unwrap();
     timeout(Duration::from_secs(60), arrivals.recv())
         .await
@@ -183,6 +197,25 @@ async fn gateway_forwards_an_upload_that_outlasts_its_timeout() {
     drop(sender);
     let response = upload.await.unwrap().unwrap();
     assert_eq!(response.text().await.unwrap(), "200000");
+}
+
+/// A limit at the entrance would let one slow service block the others. The test reads the limits,
+/// because 1,000 real calls need more open files than many systems allow.
+#[tokio::test]
+async fn gateway_limits_each_service_and_not_its_entrance() {
+    let gateway = start_gateway(Router::new()).await;
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let response = client.get(&gateway.metrics_url).send().await.unwrap();
+    let metrics = response.text().await.unwrap();
+    let permits = |name: &str| {
+        let label = format!("name=\"{name}\"");
+        let is_gauge =
+            |line: &&str| line.starts_with("mainstay_bulkhead_permits") && line.contains(&label);
+        let line = metrics.lines().find(is_gauge).expect(&metrics);
+        line.rsplit(' ').next().unwrap().parse::<u32>().unwrap()
+    };
+    assert_eq!(permits("shop"), 1_000);
+    assert_eq!(permits("gateway"), u32::MAX);
 }
 
 #[tokio::test]
