@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use lapin::message::Delivery;
 use lapin::options::{BasicGetOptions, QueueDeclareOptions};
 use lapin::{BasicProperties, Channel, Connection, Queue};
 
@@ -13,7 +14,7 @@ const LAST: &str = "last";
 
 pub struct Broker {
     channel: Channel,
-    connection: Connection,
+    pub connection: Connection,
     pub servers: Servers,
 }
 
@@ -66,6 +67,18 @@ impl Broker {
             )
             .await
             .unwrap();
+    }
+
+    /// Waits for the next message of `queue`, and does not acknowledge it.
+    pub async fn receive(&self, queue: &str) -> Delivery {
+        let mut message = None;
+        wait_until(async || {
+            let next = self.channel.basic_get(queue.into(), Default::default());
+            message = next.await.unwrap();
+            message.is_some()
+        })
+        .await;
+        message.unwrap().delivery
     }
 
     /// Waits for the next dead letter, and removes it from its queue.

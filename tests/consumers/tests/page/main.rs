@@ -1,7 +1,11 @@
 //! Runs the program of `docs/consumers.md` against Debian's RabbitMQ and Redis, in real time.
+//!
+//! To test another RabbitMQ, set `MAINSTAY_RABBITMQ` to the folder of its `rabbitmq-server`, and
+//! put its Erlang on the `PATH`. conda-forge has version 4.
 
 mod broker;
 mod process;
+mod queues;
 mod servers;
 
 use std::time::Duration;

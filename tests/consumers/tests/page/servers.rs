@@ -1,16 +1,16 @@
 //! A RabbitMQ and a Redis for one test, on the loopback interface.
 
-use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
+use std::{env, fs};
 
 use tempfile::TempDir;
 
 use crate::process::{Process, command};
 
-/// Debian's wrapper in `/usr/sbin` needs root, and uses the system's folders.
-const RABBITMQ: &str = "/usr/lib/rabbitmq/bin/rabbitmq-server";
+/// Debian's wrappers in `/usr/sbin` need root, and use the system's folders.
+const DEBIAN_PROGRAMS: &str = "/usr/lib/rabbitmq/bin";
 
 /// Erlang starts no port mapper, listens only on loopback, and does not spin while it is idle.
 const ERLANG_FLAGS: &str = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1} \
@@ -19,8 +19,8 @@ const ERLANG_FLAGS: &str = "-start_epmd false -kernel inet_dist_use_interface {1
 pub struct Servers {
     pub rabbitmq: Server,
     pub redis: Server,
-    _epmd: Server,
-    _folder: TempDir,
+    epmd: Server,
+    folder: TempDir,
 }
 
 impl Servers {
@@ -30,9 +30,16 @@ impl Servers {
         Self {
             rabbitmq: rabbitmq(folder.path(), epmd.port).await,
             redis: redis(folder.path()).await,
-            _epmd: epmd,
-            _folder: folder,
+            epmd,
+            folder,
         }
+    }
+
+    /// Runs a shell command in which `rabbitmqctl` manages this RabbitMQ.
+    pub fn shell(&self, line: &str) {
+        let mut shell = node_command("sh", self.folder.path(), self.epmd.port);
+        let output = shell.args(["-c", line]).output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
     }
 }
 
@@ -62,18 +69,28 @@ async fn epmd() -> Server {
     Server::start(&mut epmd, port).await
 }
 
+/// Returns a command that finds RabbitMQ's programs, and the node in `folder`.
+fn node_command(program: &str, folder: &Path, epmd_port: u16) -> Command {
+    let programs = env::var("MAINSTAY_RABBITMQ").unwrap_or_else(|_| DEBIAN_PROGRAMS.into());
+    let mut command = command(program);
+    command
+        .current_dir(folder)
+        .env("PATH", format!("{programs}:{}", env::var("PATH").unwrap()))
+        .env("HOME", folder)
+        .env("ERL_FLAGS", ERLANG_FLAGS)
+        .env("ERL_EPMD_PORT", epmd_port.to_string())
+        .env("RABBITMQ_NODENAME", "test@localhost")
+        .env("RABBITMQ_CONF_ENV_FILE", folder.join("env.conf"));
+    command
+}
+
 async fn rabbitmq(folder: &Path, epmd_port: u16) -> Server {
     let port = free_port();
     let config = folder.join("rabbitmq.conf");
     let settings = format!("listeners.tcp.1 = 127.0.0.1:{port}\nlog.console.level = warning\n");
     fs::write(&config, settings).unwrap();
-    let mut server = command(RABBITMQ);
+    let mut server = node_command("rabbitmq-server", folder, epmd_port);
     server
-        .current_dir(folder)
-        .env("HOME", folder)
-        .env("ERL_FLAGS", ERLANG_FLAGS)
-        .env("ERL_EPMD_PORT", epmd_port.to_string())
-        .env("RABBITMQ_NODENAME", "test@localhost")
         .env("RABBITMQ_DIST_PORT", free_port().to_string())
         .env("RABBITMQ_CONFIG_FILE", config)
         .env("RABBITMQ_CONFIG_FILES", folder.join("conf.d"))
@@ -81,7 +98,6 @@ async fn rabbitmq(folder: &Path, epmd_port: u16) -> Server {
             "RABBITMQ_ADVANCED_CONFIG_FILE",
             folder.join("advanced.config"),
         )
-        .env("RABBITMQ_CONF_ENV_FILE", folder.join("env.conf"))
         .env("RABBITMQ_ENABLED_PLUGINS_FILE", folder.join("plugins"))
         .env("RABBITMQ_MNESIA_BASE", folder.join("data"))
         .env("RABBITMQ_LOG_BASE", folder)
