@@ -12,6 +12,7 @@ mod layers;
 mod leases;
 mod map_store;
 mod messages;
+mod nested;
 mod node;
 mod off;
 mod outages;
