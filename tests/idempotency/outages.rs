@@ -8,7 +8,7 @@ use tracing::Level;
 
 use crate::fixtures::{Act, App, kind, pay, text, with_key};
 use crate::map_store::{Fault, Op};
-use crate::support::{Events, MS, SECOND};
+use crate::support::{Events, MS, Metrics, SECOND};
 
 fn config() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()
@@ -229,4 +229,40 @@ async fn failed_renewal_logs_its_cause() {
     let lines = events.lines();
     assert_eq!(lines[0].level, Level::WARN);
     assert!(lines[0].fields.ends_with("the store is unavailable"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn results_that_wait_for_the_store_stop_no_request() {
+    for fault in [Fault::Error, Fault::Hang] {
+        let metrics = Metrics::of("idempotency", "pay");
+        let config = config().store_down(StoreDown::Run).executions(3);
+        let app = metrics.record(|| App::new(config, []));
+        // The second outage shows that the first has left no permit behind.
+        for outage in 1..=2 {
+            app.node.is_down(fault);
+            for key in 0..10 {
+                let request = with_key(&format!("{outage}-{key}"), "");
+                assert!(app.call(request).await.unwrap().is_bypass, "{fault:?}");
+            }
+            assert_eq!(app.layer.handle().snapshot().executing(), 3);
+            app.node.is_down(Fault::None);
+            sleep(SECOND * 30).await;
+            assert_eq!(app.store.entries().len(), 3 * outage, "{fault:?}");
+            assert_eq!(app.layer.handle().snapshot().executing(), 0);
+        }
+        let dropped = metrics.value("mainstay_idempotency_finish_failed_total", None);
+        assert_eq!(dropped.to_bits(), 14_f64.to_bits());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn handlers_without_the_store_are_still_limited() {
+    let config = config().store_down(StoreDown::Run).executions(1);
+    let app = App::new(config, [Act::Respond, Act::Hang]);
+    app.node.is_down(Fault::Error);
+    app.call(with_key("ended", "")).await.unwrap();
+    let _running = app.start(with_key("running", "")).await;
+    sleep(SECOND).await;
+    assert_eq!(kind(&app.call(pay()).await), Kind::BulkheadFull);
+    assert_eq!(app.handler.runs(), 2);
 }
