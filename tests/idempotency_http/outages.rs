@@ -9,7 +9,7 @@ use axum::routing::post;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
 use mainstay::grpc::IdempotentMethods;
-use mainstay::http::Verdict;
+use mainstay::http::{RecordResponse, Verdict};
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, release_key};
 use mainstay::stack::{Outage as _, Stack, TonicChannel};
 use mainstay::{Executed, Kind, StackError as _};
@@ -135,6 +135,33 @@ async fn retry_is_forbidden_only_if_it_cannot_run() {
         );
         let without_key = send(&app, Request::post("/").body(Body::empty()).unwrap()).await;
         assert!(!without_key.headers.contains_key("x-should-retry"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn error_that_is_too_large_to_store_forbids_a_retry() {
+    let cases = [
+        (StatusCode::BAD_GATEWAY, 0, true),
+        (StatusCode::INTERNAL_SERVER_ERROR, 5, true),
+        (StatusCode::BAD_GATEWAY, 1000, false),
+        (StatusCode::CREATED, 0, false),
+    ];
+    for (status, record_max, is_forbidden) in cases {
+        let once = IdempotencyLayer::http("api", IdempotencyConfig::at_most_once(), store());
+        let capture = RecordResponse::default().record_max(record_max);
+        let once = once.unwrap().single_tenant().capture(capture);
+        let app = Router::new().route("/", post((status, "the bank's reply")));
+        let app = app.layer(mainstay::http::route(once));
+        let response = send(&app, with_key("/", "k", "")).await;
+        assert_eq!(
+            response.headers.contains_key("x-should-retry"),
+            is_forbidden,
+            "{status} with {record_max} bytes"
+        );
+        let client = Stack::client("api").build().unwrap().service(app);
+        let request = Request::post("/").header("idempotency-key", "next");
+        let response = client.oneshot(request.body(String::new()).unwrap()).await;
+        assert_eq!(response.unwrap().status(), status);
     }
 }
 
