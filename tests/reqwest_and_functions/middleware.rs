@@ -141,3 +141,23 @@ async fn multipart_is_sent_again_with_the_same_key() {
     assert!(!keys[0].is_empty() && keys[0] == keys[1], "{keys:?}");
     assert!(!bodies[0].is_empty() && bodies[0] == bodies[1]);
 }
+
+#[tokio::test]
+async fn second_stack_does_not_deny_an_attempt_that_has_run() {
+    let mock = Mock::failing_once().await;
+    let hour = Duration::from_secs(3600);
+    let breaker = opens_at_once().open_base(hour).open_max(hour);
+    let circuit = Stack::client("host").without_retry().breaker(breaker);
+    let client = ClientBuilder::new(client())
+        .with(stack().without_breaker().build().unwrap())
+        .with(circuit.build().unwrap())
+        .build();
+    // The first payment opens the circuit, which rejects its retries and the second payment.
+    for (key, executed) in [("first", Executed::Unknown), ("second", Executed::No)] {
+        let post = client.post(&mock.url).header("idempotency-key", key);
+        let result = post.body("9 EUR").send().await;
+        assert_eq!(result.outage(), Some(executed), "{key}");
+        assert_eq!(kind(&result.unwrap_err()), Some(Kind::CircuitOpen));
+    }
+    assert_eq!(mock.headers("idempotency-key"), ["first"]);
+}
