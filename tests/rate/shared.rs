@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mainstay::http::RateLimitFields;
-use mainstay::rate::{Meter, Rate, RateConfig, RateExceeded, RateLayer, RateStore, Sharing};
+use mainstay::rate::{
+    Meter, Rate, RateConfig, RateExceeded, RateKey, RateLayer, RateStore, Sharing,
+};
 use mainstay::{Deadline, Kind, Rng};
 use tokio::time::{Instant, sleep, sleep_until};
 use tower::{BoxError, Layer as _, ServiceExt as _};
@@ -410,6 +412,17 @@ async fn names_of_keys_are_the_same_in_every_process() {
         .unwrap();
     let keys: Vec<_> = store.0.lock().unwrap().keys.keys().cloned().collect();
     assert_eq!(keys, ["desk:b6ea513a7ef62bf0"]);
+}
+
+#[cfg(all(target_endian = "little", target_pointer_width = "64"))]
+#[tokio::test(start_paused = true)]
+async fn key_inside_a_key_has_one_name_in_every_process() {
+    let store = MapStore::default();
+    let with_route = |order: &Order| Some(RateKey::of(&(by_tenant(order)?, "/login")));
+    let layer = store.layer(Rate::per_second(10)).key(with_route);
+    service(&layer).oneshot(order(7)).await.unwrap();
+    let keys: Vec<_> = store.0.lock().unwrap().keys.keys().cloned().collect();
+    assert_eq!(keys, ["desk:4244234a0e9b874b"]);
 }
 
 #[tokio::test(start_paused = true)]
