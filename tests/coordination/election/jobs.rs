@@ -1,6 +1,7 @@
 //! Jobs that run on the leader, or once on one of the nodes that they are scheduled on.
 
 use std::future::pending;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -113,6 +114,24 @@ async fn held_lease_is_renewed_after_end_of_term() {
     assert!((HOLD..=HOLD + GRAIN).contains(&held), "{held:?}");
     assert_eq!(next.token(), token(2));
     assert!(server.times(|op| op == Op::Renewed).len() > 30);
+}
+
+#[tokio::test(start_paused = true)]
+async fn hold_lasts_if_a_stopped_job_is_not_dropped() {
+    for late in [3, 10, 29] {
+        let (nodes, _server) = nodes(2);
+        let stopping = async {
+            let mut job = pin!(nodes[0].lead_once(HOLD, |_| sleep(5 * SECOND)));
+            timeout(SECOND, job.as_mut()).await.unwrap_err();
+            nodes[0].shutdown(Duration::MAX).await;
+        };
+        let second = async {
+            sleep(late * SECOND).await;
+            nodes[1].lead_once(HOLD, |_| async {}).await
+        };
+        let ((), second) = tokio::join!(stopping, second);
+        assert_eq!(second, Ok(None), "{late} s later");
+    }
 }
 
 #[tokio::test(start_paused = true)]
