@@ -48,6 +48,17 @@ async fn call_continues_across_renewals() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn manual_seat_does_not_renew_an_expired_term() {
+    for (millis, is_renewed) in [(899, true), (900, false), (1000, false), (60_000, false)] {
+        let seat = fixture().seat;
+        let term = seat.lead(token(1));
+        advance(millis * MS).await;
+        assert_eq!(seat.renew(), is_renewed, "after {millis} ms");
+        assert_eq!(term.is_valid(), is_renewed, "after {millis} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn given_up_term_ends_call_at_once_and_names_next_leader() {
     let fixture = fixture();
     fixture.watch.otherwise(Act::hang());
