@@ -1,9 +1,13 @@
 //! A breaker that records the outcome of a call when the response body ends.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use futures::FutureExt;
 use http::{Request, Response, StatusCode};
+use http_body::SizeHint;
 use http_body_util::{BodyExt, StreamBody};
 use mainstay::breaker::{BreakerHandle, BreakerLayer, State};
 use mainstay::http::{AtBodyEnd, BodyTimeoutConfig, BodyTimeoutLayer, SettledBody};
@@ -78,6 +82,39 @@ async fn body_dropped_midway_counts_as_cancelled() {
     assert_eq!(counts(&circuit), (0, 0), "the caller had polled the body");
 }
 
+/// A body with this many frames of one byte. Like reqwest's body with the feature `gzip`, it
+/// reports its size, but not its end.
+struct Countdown(u64);
+
+impl http_body::Body for Countdown {
+    type Data = Bytes;
+    type Error = Broken;
+
+    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Item>> {
+        Poll::Ready(self.0.checked_sub(1).map(|left| {
+            self.0 = left;
+            data("a")
+        }))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.0)
+    }
+}
+
+/// hyper's server drops a body after its declared length.
+#[tokio::test(start_paused = true)]
+async fn body_dropped_after_all_its_data_counts_as_success() {
+    for (frames_read, successes) in [(1, 0), (2, 0), (3, 1)] {
+        let (mut body, circuit) = ask(|| Countdown(3).boxed_unsync()).await;
+        for _ in 0..frames_read {
+            assert!(body.frame().await.unwrap().is_ok());
+        }
+        drop(body);
+        assert_eq!(counts(&circuit), (successes, 0), "{frames_read} frames");
+    }
+}
+
 /// Otherwise, a caller that reads only the status would contribute failures but no successes.
 #[tokio::test(start_paused = true)]
 async fn unread_body_counts_as_success_when_dropped() {
@@ -89,7 +126,7 @@ async fn unread_body_counts_as_success_when_dropped() {
 #[tokio::test(start_paused = true)]
 async fn panic_in_the_body_counts_as_failure() {
     let panics = || {
-        let items = futures::stream::poll_fn(|_| -> std::task::Poll<Option<Item>> {
+        let items = futures::stream::poll_fn(|_| -> Poll<Option<Item>> {
             panic!("this body always panics");
         });
         StreamBody::new(items).boxed_unsync()
