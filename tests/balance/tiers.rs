@@ -7,13 +7,14 @@ use http::Request;
 use mainstay::Rate;
 use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use mainstay::budget::Unlimited;
+use mainstay::deadline::{Deadline, DeadlineClientConfig};
 use mainstay::quota::QuotaLayer;
 use mainstay::stack::Stack;
 use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt};
 
 use crate::fixtures::{
-    Act, Fleet, Replica, WORKS, boxed, ejected, failed, get, in_turn, paced, stack,
+    Act, Client, Fleet, Pool, Replica, WORKS, boxed, ejected, failed, get, in_turn, paced, stack,
 };
 use crate::support::SECOND;
 
@@ -58,6 +59,38 @@ async fn hanging_tier_fails_over_at_its_first_timeout() {
     let client = boxed(stack.build().unwrap().service(Replica::new(fleet.tiers(3))));
     assert_eq!(failed(&paced(&client, 1200, 20).await), 0);
     assert_eq!(fleet.take()[51..120], [3; 69]);
+}
+
+/// Returns a stack whose only time limit is the `max` of `send_deadline`.
+fn stack_with_max(pool: &Pool) -> Client {
+    let stack = Stack::client("stock").without_body_timeout();
+    let stack = stack.send_deadline(DeadlineClientConfig::default().max(SECOND));
+    let stack = stack.map_retry(|retry| retry.budget(Arc::new(Unlimited)));
+    // The deadline needs a real body, so the endpoint's number is lost.
+    let pool = Replica::new(pool.clone()).map_response(|it| it.map(|_| String::new()));
+    let client = stack.build().unwrap().service(pool);
+    boxed(client.map_response(|it| it.map(|_| 0)))
+}
+
+#[tokio::test(start_paused = true)]
+async fn hanging_tier_fails_over_at_the_max_of_send_deadline() {
+    let fleet = Fleet::new([Act::Hangs, Act::Hangs, Act::Hangs, WORKS]);
+    let client = stack_with_max(&fleet.tiers(3));
+    assert_eq!(failed(&paced(&client, 1200, 20).await), 0);
+    assert_eq!(fleet.take()[51..120], [3; 69]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn impatient_callers_move_no_call_to_the_next_tier() {
+    let fleet = Fleet::new([Act::Takes(SECOND / 2), WORKS]);
+    let client = stack_with_max(&fleet.tiers(1));
+    // Without a usual latency, a cancelled call would count as a failure.
+    in_turn(&client, 10).await;
+    for key in 0..50 {
+        let call = Deadline::within(SECOND / 5).scope(get(&client, key));
+        assert_eq!(call.await, None);
+    }
+    assert_eq!(fleet.counts(), [60, 0]);
 }
 
 #[tokio::test(start_paused = true)]
