@@ -11,8 +11,9 @@ use mainstay::deadline::{Deadline, DeadlineClientConfig, DeadlineClientLayer};
 use mainstay::grpc::{ChannelLayer, IdempotentMethods, StatusLayer, rejection};
 use mainstay::http::ReplayBodyLayer;
 use mainstay::retry::{RetryConfig, RetryLayer};
+use mainstay::stack::Stack;
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
-use mainstay::{Executed, Kind};
+use mainstay::{Executed, Kind, Rejection};
 use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Code, Status};
@@ -186,4 +187,36 @@ async fn readiness_error_is_the_status_of_each_call() {
         assert_eq!(status.code(), Code::ResourceExhausted);
         assert_eq!(status.message(), "no memory");
     }
+}
+
+/// Returns the status of a call through a stack, if a layer below the stack fails with `status`.
+async fn through_stack(status: Status) -> Status {
+    let fails = tower::service_fn(move |_: Request<Body>| {
+        std::future::ready(Err::<http::Response<Body>, _>(status.clone()))
+    });
+    let stack = Stack::tonic_client("kit", IdempotentMethods::default());
+    let mut client = KitClient::new(stack.build().unwrap().service(fails));
+    client.unary(GET, Bytes::new()).await.unwrap_err()
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_of_a_layer_below_the_stack_is_kept() {
+    let mut expired = Status::with_details(Code::Unauthenticated, "expired", "why".into());
+    let realm = "shop".parse().unwrap();
+    expired.metadata_mut().insert("realm", realm);
+    let status = through_stack(expired).await;
+    assert_eq!(status.code(), Code::Unauthenticated);
+    assert_eq!(status.message(), "expired");
+    assert_eq!(status.details(), b"why");
+    assert_eq!(status.metadata().get("realm").unwrap(), "shop");
+
+    let status = through_stack(Status::unavailable("no http://a:secret@login/")).await;
+    assert_eq!(status.code(), Code::Unavailable);
+    assert!(!status.message().contains("secret"), "{status}");
+
+    // An earlier attempt may have run, so another stack's rejection proves nothing.
+    let open = Rejection::new(Kind::CircuitOpen, Executed::No, "login".into());
+    let status = through_stack(open.into()).await;
+    assert_eq!(status.code(), Code::Unavailable);
+    assert!(rejection(&status).is_none());
 }
