@@ -4,9 +4,11 @@ use std::future::ready;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use http::Response;
 use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::chaos::{ChaosConfig, ChaosLayer};
 use mainstay::fallback::{self, FallbackLayer};
+use mainstay::retry::{Jitter, RetryConfig};
 use mainstay::stack::Stack;
 use mainstay::switch::Switch;
 use mainstay::{Degraded, Ratio, error};
@@ -103,5 +105,31 @@ async fn cache_stores_no_injected_response() -> Result<(), BoxError> {
     assert!(matches!(call().await, (Ok(7), None)));
     sleep(SECOND).await;
     assert!(matches!(call().await, (Ok(1), None)));
+    Ok(())
+}
+
+/// The first attempt of a refresh gets an injected 503, and its retry gets a real response.
+#[tokio::test(start_paused = true)]
+async fn retried_injected_response_keeps_the_stored_one() -> Result<(), BoxError> {
+    let busy = || Response::builder().status(503).body(String::new()).unwrap();
+    let chaos = ChaosLayer::with_response("shop", ChaosConfig::default(), busy)?;
+    let faults = chaos.handle();
+    let backoff = RetryConfig::default()
+        .base_delay(SECOND)
+        .jitter(Jitter::None);
+    let stack = Stack::client("shop").retry(backoff).chaos(chaos);
+    let stack = stack.cache(CacheLayer::http("shop", config())?).build()?;
+    let service = Script::new([Act::Status(200), Act::Status(200), Act::Refuses]);
+    let client = boxed(stack.service(service.clone()));
+    body(&client).await;
+
+    sleep(100 * SECOND).await;
+    let inject = ChaosConfig::default().enabled(true).respond(Ratio::ONE);
+    faults.reconfigure(inject.lasts(SECOND / 2))?;
+    assert_eq!(client.clone().oneshot(get()).await?.status(), 200);
+    assert_eq!(service.requests(), 2);
+
+    sleep(100 * SECOND).await;
+    assert_eq!(client.oneshot(get()).await?.status(), 200);
     Ok(())
 }
