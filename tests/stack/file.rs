@@ -9,6 +9,7 @@ use std::time::Duration;
 use http::{Request, Response};
 use mainstay::breaker::{BreakerConfig, State};
 use mainstay::bulkhead::BulkheadConfig;
+use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::deadline::DeadlineConfig;
 use mainstay::retry::RetryConfig;
 use mainstay::stack::{Part, PartConfig, PerKeyLayer, Registry, Stack, StackHandle};
@@ -268,4 +269,20 @@ fn files_are_read_as_people_save_them() {
         let limit = TimeoutConfig::from(Duration::from_millis(250));
         assert_eq!(settings(payments.handle(), "timeout"), limit.into());
     }
+}
+
+#[test]
+fn file_changes_a_cache_without_a_size_limit() -> Result<(), BoxError> {
+    let largest = i64::MAX.unsigned_abs();
+    for capacity in [largest, largest + 1, u64::MAX] {
+        let (registry, folder) = (Registry::new(), Folder::new());
+        let cache = CacheLayer::http("prices", CacheConfig::default().capacity(capacity))?;
+        let handle = cache.handle();
+        let stack = Stack::client("prices").cache(cache);
+        let _stack = stack.registry(&registry).build()?;
+        registry.load(folder.write("[prices.cache]\nentries = 500\n"))?;
+        let expected = CacheConfig::default().capacity(largest).entries(500);
+        assert_eq!(handle.config(), expected);
+    }
+    Ok(())
 }
