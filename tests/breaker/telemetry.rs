@@ -270,3 +270,13 @@ async fn each_transition_logs_one_event_with_cause_and_duration() {
     assert_eq!(transitions, expected);
     assert_eq!(rejections.len(), 30);
 }
+
+#[tokio::test(start_paused = true)]
+async fn breaker_that_is_built_off_reports_disabled() {
+    let (_service, handle, recorded) = recorded(config().enabled(false));
+    assert_eq!(handle.watch().state(), State::Disabled);
+    assert_eq!(recorded.states(), [0, 0, 0, 0, 1]);
+    handle.reconfigure(config()).unwrap();
+    assert_eq!(handle.watch().state(), State::Closed);
+    assert_eq!(recorded.states(), [1, 0, 0, 0, 0]);
+}
