@@ -1,22 +1,23 @@
 //! In batch mode, calls wait instead of failing.
 
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::support::{few_of, short_or};
+use crate::support::{MS, NS, few_of, rejection, short_or};
 use futures::StreamExt as _;
 use http::{Request, Response};
-use mainstay::breaker::BreakerHandle;
+use mainstay::breaker::{BreakerConfig, BreakerHandle, BreakerLayer};
 use mainstay::quota::{QuotaLayer, Rate};
-use mainstay::retry::{RetryConfig, Stop, TokenBudget, TokenConfig};
+use mainstay::retry::{RetryConfig, RetryLayer, Stop, TokenBudget, TokenConfig};
 use mainstay::stack::{
     HttpClient, Outer, Part, Preset, Registry, Stack, StackBuilder, StackHandle,
 };
 use mainstay::{Error, Executed, Kind, Rejection, Rng, StackError};
 use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
-use tower::{ServiceExt as _, service_fn};
+use tower::{BoxError, ServiceBuilder, ServiceExt as _, service_fn};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
@@ -106,7 +107,7 @@ async fn long_outage_loses_no_item_and_gets_little_load() {
     for has_breaker in [true, false] {
         let (start, end) = (Instant::now(), 10 * MINUTE);
         let (service, log) = service(move |at, _| if at > SECOND && at < end { 502 } else { 200 });
-        let breaker = mainstay::breaker::BreakerConfig::default().enabled(has_breaker);
+        let breaker = BreakerConfig::default().enabled(has_breaker);
         let client = batch().breaker(breaker).build().unwrap().boxed(service);
         assert_eq!(failed(&client, 1000, 100).await, 0);
         let load = log.count(|at, _| at > MINUTE && at < end);
@@ -326,4 +327,28 @@ async fn only_batch_calls_wait_and_a_file_can_enable_batch_mode() {
     assert_eq!(failed(&client, 10, 10).await, 0);
     registry.apply(serde_json::json!({})).unwrap();
     assert_eq!(failed(&client, 10, 10).await, 9);
+}
+
+/// A spinning call would stop the paused clock, so the test limits the number of attempts.
+#[tokio::test(start_paused = true)]
+async fn call_with_a_nanosecond_left_does_not_spin() {
+    for (seed, millis) in (0..20).zip([1, 100, 1000].into_iter().cycle()) {
+        let limit = Duration::from_millis(millis) + NS;
+        let config = RetryConfig::default().max_waiting(10).max_elapsed(limit);
+        let retry = RetryLayer::new("catalog", config).unwrap();
+        let breaker = BreakerLayer::new("catalog", BreakerConfig::default()).unwrap();
+        breaker.handle().force_open();
+        let attempts = Arc::new(AtomicU32::new(0));
+        let client = ServiceBuilder::new()
+            .layer(retry.rng(Rng::seeded(seed)))
+            .map_request(move |()| assert!(attempts.fetch_add(1, Relaxed) < 1000, "seed {seed}"))
+            .layer(breaker)
+            .service_fn(async |()| Ok::<_, BoxError>(()));
+        let began = Instant::now();
+        assert_eq!(
+            rejection(client.oneshot(()).await).kind(),
+            Kind::CircuitOpen
+        );
+        assert!(began.elapsed() <= limit + MS, "seed {seed}");
+    }
 }
