@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 
 use http::{Request, Response};
+use mainstay::balance::{BalanceConfig, BalanceLayer, Endpoint};
 use mainstay::quota::{QuotaConfig, QuotaLayer, Rate};
 use mainstay::stack::{Part, PerKeyLayer, Registry, Stack, StackHandle};
 use mainstay::timeout::TimeoutConfig;
@@ -149,4 +150,32 @@ async fn handle_logs_only_the_keys_with_other_settings() {
     };
     assert_eq!(change(6, 50), ["reports"]);
     assert_eq!(change(7, 40), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn weight_of_an_endpoint_that_a_key_lacks_is_logged() {
+    let (registry, events) = (Registry::new(), Events::capture());
+    let regions = PerKeyLayer::per_host("api", |host| {
+        let region = if host.starts_with("us") { "us" } else { "eu" };
+        let endpoints = [1, 2].map(|it| Endpoint::url(&format!("http://{region}-{it}")).unwrap());
+        let balance = BalanceLayer::http(host.clone(), endpoints, BalanceConfig::default())?;
+        Stack::client(host).balance(balance).build()
+    });
+    let ok = async |_: Request<String>| Ok::<_, Infallible>(Response::new(String::new()));
+    let regions = regions.unwrap().registry(&registry);
+    let client = regions.layer(tower::service_fn(ok));
+    let call = async |host: &str| {
+        let request = Request::get(format!("http://{host}/")).body(String::new());
+        client.clone().oneshot(request.unwrap()).await.unwrap();
+    };
+    let file = json!({ "api": { "balance": { "weights": { "eu-1": 0 } } } });
+    registry.apply(file).unwrap();
+    call("eu").await;
+    assert_eq!(events.warnings_with("a setting has no effect"), [""; 0]);
+    call("us").await;
+    let warnings = events.warnings_with("a setting has no effect");
+    assert!(
+        matches!(&warnings[..], [line] if line.contains("name=us") && line.contains("eu-1")),
+        "{warnings:?}"
+    );
 }
