@@ -9,12 +9,13 @@ use axum::body::Body;
 use axum::routing::post;
 use http::{Request, Response, StatusCode};
 use mainstay::rate::{Rate, RateLayer};
-use mainstay::stack::{Registry, SendWith, Stack};
+use mainstay::retry::{RetryConfig, RetryLayer};
+use mainstay::stack::{PerKeyLayer, Registry, SendWith, Stack};
 use mainstay::{Attempt, Outcome};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
-use tower::{BoxError, Service, ServiceExt, service_fn};
+use tower::{BoxError, Layer as _, Service, ServiceExt, service_fn};
 
 use crate::reader::{Reader, respond, send};
 use crate::server::Server;
@@ -220,5 +221,23 @@ async fn calls_of_reqwest_are_counted() -> Result<(), BoxError> {
     let recent = reader.recent().await;
     assert_eq!(recent["calls"], 2);
     assert_eq!(recent["reasons"], json!({"status_502": 2}));
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_that_share_a_retry_layer_count_each_call_once() -> Result<(), BoxError> {
+    let registry = Registry::new();
+    let reader = Reader::new(&registry);
+    let retry = RetryLayer::http("partners", RetryConfig::default())?;
+    let partners = PerKeyLayer::per_host("partners", move |host| {
+        let stack = Stack::client(host).map_retry(|_| retry.clone());
+        stack.part(retry.handle()).build()
+    })?;
+    let partners = partners.registry(&registry);
+    let client = partners.layer(service_fn(respond));
+    for (host, total) in [("a", 10), ("b", 20), ("c", 30), ("a", 40)] {
+        send(&client, &format!("http://{host}/1/200"), 1).await;
+        assert_eq!(reader.recent().await["calls"], total);
+    }
     Ok(())
 }
