@@ -32,6 +32,7 @@ mod overrides;
 mod per_key;
 mod per_key_logs;
 mod per_key_settings;
+mod per_key_sharing;
 mod registry;
 mod replaced;
 mod resend;
