@@ -87,6 +87,9 @@
 //! - A limit is identified by its period, and not by its position in the list. A limit with a new
 //!   period takes over from the removed limit with the nearest period. A limit that is only added
 //!   starts unused.
+//! - A key that is idle during two changes skips the limit between them. Say that a key has used
+//!   100 of 100 a day. The limit then becomes 100 a minute for ten minutes, and then 120 a minute.
+//!   That key has only 20 left.
 //!
 //! # Keys
 //! Choose a key that a client cannot change at will. With a new key for each request, it would
