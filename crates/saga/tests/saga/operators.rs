@@ -1,9 +1,12 @@
 //! The calls for operators.
 
+use std::future::ready;
 use std::iter::repeat_n;
+use std::sync::{Arc, Mutex};
 
 use mainstay_saga::log::SagaLog as _;
-use mainstay_saga::{Ended, Error, Revision, Runner, SagaConfig, Settled, Status};
+use mainstay_saga::{Ended, Error, MemoryLog, Revision, Runner, Saga, SagaConfig};
+use mainstay_saga::{Settled, Status, StepError};
 use tokio::time::sleep;
 
 use super::Act::{Decline, Fail, Grow, Take};
@@ -86,6 +89,63 @@ async fn each_action_undoes_the_steps_that_may_have_an_effect() {
         }
         assert!(order(&sagas, "7").await.starts_with("undone"));
         assert_eq!(shop.called(), calls, "{script:?}, {action}");
+    }
+}
+
+/// Returns a saga whose state is the last receipt. The charge returns `charged`, or fails without
+/// it. The refund needs the receipt `found`. Each undo that succeeds adds its state to `undone`.
+fn with_receipts(charged: Option<&'static str>, undone: &Arc<Mutex<Vec<String>>>) -> Saga<String> {
+    let run = |receipt: Option<&'static str>| {
+        move |_, _| {
+            ready(
+                receipt
+                    .map(str::to_owned)
+                    .ok_or(StepError::from("no response")),
+            )
+        }
+    };
+    let undo = |is_refund: bool| {
+        let undone = Arc::clone(undone);
+        move |_, receipt: String| {
+            if is_refund && receipt != "found" {
+                return ready(Err(StepError::from("unknown receipt")));
+            }
+            undone.lock().unwrap().push(receipt);
+            ready(Ok(()))
+        }
+    };
+    Saga::new("checkout", 1)
+        .step("quote", run(Some("quoted")), undo(false))
+        .step("reserve", run(Some("reserved")), undo(false))
+        .step("charge", run(charged), undo(true))
+        .then("ship", |_, _| ready(Err(StepError::declined("no"))))
+}
+
+#[tokio::test(start_paused = true)]
+async fn confirmed_state_reaches_only_the_undo_of_its_step() {
+    // The charge has an unknown outcome, keeps the state, or changes it.
+    for charged in [None, Some("reserved"), Some("charged")] {
+        for receipts in [&["found"][..], &["mistyped", "found"]] {
+            let undone = Arc::default();
+            let saga = with_receipts(charged, &undone);
+            let config = SagaConfig::default().stuck_after(secs(0));
+            let sagas = Runner::new(saga, MemoryLog::new(), config).unwrap();
+            tokio::spawn(sagas.clone().run(std::future::pending()));
+            sagas.start("7", String::new()).await.unwrap();
+            for &receipt in receipts {
+                assert!(matches!(sagas.outcome("7").await, Ok(Ended::Stuck(_))));
+                let seen = sagas.inspect("7").await.unwrap().revision();
+                let confirmed = sagas.confirm_happened("7", seen, receipt.to_owned());
+                assert!(confirmed.await.unwrap());
+            }
+            assert!(matches!(sagas.outcome("7").await, Ok(Ended::Undone(_))));
+            let expected = ["found", "reserved", "quoted"];
+            assert_eq!(
+                *undone.lock().unwrap(),
+                expected,
+                "{charged:?}, {receipts:?}"
+            );
+        }
     }
 }
 
