@@ -95,7 +95,8 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     /// After `shutdown`, running attempts go to their end, and other runners continue their sagas
     /// at once. Dropping the future stops the attempts as a crash does. So **await it before the
     /// process ends**, and stop it only after the servers that wait for outcomes. A worker of
-    /// `mainstay::shutdown::Shutdown` does both, as on the [page of the crate](crate).
+    /// `mainstay::shutdown::Shutdown` does both, as on the [page of the crate](crate). An attempt
+    /// that outlasts `ShutdownConfig::limit` is cut, and runs again after the lease.
     pub async fn run(self, shutdown: impl Future<Output = ()>) {
         self.worker.run(shutdown).await;
     }
