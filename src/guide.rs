@@ -161,9 +161,7 @@
     doc = "[errors.md#a-stack-inside-another-stack]: crate::guide::errors#a-stack-inside-another-stack",
     doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
     doc = "[examples/consumer/src/ledger.rs]: crate::guide::elsewhere#examples-consumer-src-ledger-rs",
-    doc = "[first-steps.md#all-six-layers]: crate::guide::first_steps#all-six-layers",
     doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
-    doc = "[first-steps.md#with-messages]: crate::guide::first_steps#with-messages",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#when-to-use-it]: crate::guide::idempotency#when-to-use-it",
     cfg_attr(
@@ -192,6 +190,7 @@
     doc = "[mainstay::idempotency::RunOnce]: crate::idempotency::RunOnce",
     doc = "[retry.md]: crate::guide::retry",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
+    doc = "[servers.md#all-six-layers]: crate::guide::servers#all-six-layers",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
@@ -401,8 +400,8 @@ pub mod caching {}
     doc = "[databases.md]: crate::guide::databases",
     doc = "[examples/README.md]: crate::guide::elsewhere#examples-readme-md",
     doc = "[first-steps.md]: crate::guide::first_steps",
-    doc = "[first-steps.md#when-the-lock-is-lost]: crate::guide::first_steps#when-the-lock-is-lost",
     doc = "[frameworks.md]: crate::guide::frameworks",
+    doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
     doc = "[operations.md#from-a-symptom-to-its-cause]: crate::guide::operations#from-a-symptom-to-its-cause",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
@@ -414,13 +413,13 @@ pub mod caching {}
     doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
     doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
-    doc = "[sdks.md]: crate::guide::sdks",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[stability.md]: crate::guide::stability",
+    doc = "[testing.md#a-leader-lock]: crate::guide::testing#a-leader-lock",
     doc = "[upgrading.md]: crate::guide::upgrading",
+    doc = "[upgrading.md#changed-samples]: crate::guide::upgrading#changed-samples",
     doc = "[upgrading.md#defaults-before-011]: crate::guide::upgrading#defaults-before-011",
     doc = "[upgrading.md#defaults-before-012]: crate::guide::upgrading#defaults-before-012",
-    doc = "[upgrading.md#from-0112]: crate::guide::upgrading#from-0112",
     doc = "[upgrading.md#from-0113]: crate::guide::upgrading#from-0113",
     doc = "[upgrading.md#from-0114]: crate::guide::upgrading#from-0114",
     doc = "[upgrading.md#from-0115]: crate::guide::upgrading#from-0115",
@@ -428,6 +427,7 @@ pub mod caching {}
     doc = "[upgrading.md#from-0117]: crate::guide::upgrading#from-0117",
     doc = "[upgrading.md#from-0118]: crate::guide::upgrading#from-0118",
     doc = "[upgrading.md#from-0119]: crate::guide::upgrading#from-0119",
+    doc = "[upgrading.md#from-0120]: crate::guide::upgrading#from-0120",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
@@ -446,6 +446,7 @@ pub mod changelog {}
     doc = "[databases.md]: crate::guide::databases",
     doc = "[degradation.md]: crate::guide::degradation",
     doc = "[errors.md]: crate::guide::errors",
+    doc = "[errors.md#how-do-i]: crate::guide::errors#how-do-i",
     doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
     doc = "[grpc.md]: crate::guide::grpc",
     doc = "[limits.md]: crate::guide::limits",
@@ -508,7 +509,6 @@ pub mod consumers {}
     doc = "[etcd/README.md]: crate::guide::elsewhere#stores-etcd-readme-md",
     doc = "[examples/leader_peers.rs]: crate::guide::elsewhere#examples-leader_peers-rs",
     doc = "[first-steps.md#a-leader-lock]: crate::guide::first_steps#a-leader-lock",
-    doc = "[first-steps.md#when-the-lock-is-lost]: crate::guide::first_steps#when-the-lock-is-lost",
     cfg_attr(
         docsrs,
         doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
@@ -572,6 +572,7 @@ pub mod consumers {}
     doc = "[redis/README.md#leader-locks]: crate::guide::elsewhere#stores-redis-readme-md",
     doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
+    doc = "[testing.md#a-leader-lock]: crate::guide::testing#a-leader-lock",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/coordination.md"))]
@@ -704,62 +705,72 @@ pub mod features {}
     doc = "",
     doc = "[README.md]: crate",
     doc = "[README.md#a-reqwest-client]: crate#a-reqwest-client",
-    doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
+    doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
     doc = "[batch-mode.md#the-settings]: crate::guide::batch_mode#the-settings",
+    doc = "[breaker.md#a-timeout-of-your-own]: crate::guide::breaker#a-timeout-of-your-own",
     doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
+    doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
+    doc = "[clients.md#several-services]: crate::guide::clients#several-services",
     doc = "[consumers.md]: crate::guide::consumers",
     doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
-    doc = "[coordination.md#defaults]: crate::guide::coordination#defaults",
     doc = "[coordination.md#how-do-i]: crate::guide::coordination#how-do-i",
+    doc = "[coordination.md#how-it-works]: crate::guide::coordination#how-it-works",
     doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
     doc = "[databases.md]: crate::guide::databases",
+    doc = "[docs/README.md]: crate::guide",
     doc = "[docs/README.md#companion-crates]: crate::guide#companion-crates",
-    doc = "[errors.md#why-did-it-fail]: crate::guide::errors#why-did-it-fail",
-    doc = "[examples/six_layers.rs]: crate::guide::elsewhere#examples-six_layers-rs",
+    doc = "[errors.md#how-do-i]: crate::guide::errors#how-do-i",
     doc = "[grpc.md]: crate::guide::grpc",
-    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
+    doc = "[grpc.md#a-service-and-a-client]: crate::guide::grpc#a-service-and-a-client",
     doc = "[grpc.md#users-roles-and-idempotency-keys]: crate::guide::grpc#users-roles-and-idempotency-keys",
-    doc = "[idempotency.md]: crate::guide::idempotency",
-    doc = "[idempotency.md#defaults]: crate::guide::idempotency#defaults",
+    doc = "[idempotency.md#a-check-of-roles]: crate::guide::idempotency#a-check-of-roles",
+    doc = "[idempotency.md#a-handler-that-calls-another-service]: crate::guide::idempotency#a-handler-that-calls-another-service",
     doc = "[idempotency.md#how-do-i]: crate::guide::idempotency#how-do-i",
     doc = "[idempotency.md#how-it-works]: crate::guide::idempotency#how-it-works",
+    doc = "[idempotency.md#limits-of-idempotency-keys]: crate::guide::idempotency#limits-of-idempotency-keys",
+    doc = "[idempotency.md#responses]: crate::guide::idempotency#responses",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
+    doc = "[idempotency.md#with-axum]: crate::guide::idempotency#with-axum",
+    doc = "[idempotency.md#your-other-middleware]: crate::guide::idempotency#your-other-middleware",
     doc = "[limits.md]: crate::guide::limits",
-    doc = "[limits.md#a-quota]: crate::guide::limits#a-quota",
-    doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
-    cfg_attr(
-        not(feature = "coordination"),
-        doc = "[mainstay::coordination::LocalNode::quorum]: crate::guide::features"
-    ),
-    doc = "[mainstay::coordination::LocalNode::quorum]: crate::coordination::LocalNode::quorum",
     cfg_attr(
         not(feature = "shutdown"),
         doc = "[mainstay::shutdown::Shutdown::leader]: crate::guide::features"
     ),
     doc = "[mainstay::shutdown::Shutdown::leader]: crate::shutdown::Shutdown::leader",
     doc = "[operations.md#from-a-symptom-to-its-cause]: crate::guide::operations#from-a-symptom-to-its-cause",
+    doc = "[operations.md#logs]: crate::guide::operations#logs",
     doc = "[operations.md#warnings-about-the-set-up]: crate::guide::operations#warnings-about-the-set-up",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
+    ),
+    doc = "[postgres/README.md#production-set-up]: crate::guide::elsewhere#stores-postgres-readme-md",
     doc = "[recipes.md#a-timeout-for-one-route]: crate::guide::recipes#a-timeout-for-one-route",
+    cfg_attr(
+        docsrs,
+        doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
+    ),
+    doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
     doc = "[sdks.md]: crate::guide::sdks",
-    doc = "[servers.md]: crate::guide::servers",
+    doc = "[servers.md#all-six-layers]: crate::guide::servers#all-six-layers",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
-    doc = "[servers.md#idempotency-keys]: crate::guide::servers#idempotency-keys",
-    doc = "[servers.md#limits-of-idempotency-keys]: crate::guide::servers#limits-of-idempotency-keys",
+    doc = "[servers.md#overload]: crate::guide::servers#overload",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
-    doc = "[servers.md#the-scope-with-axum-login]: crate::guide::servers#the-scope-with-axum-login",
-    doc = "[servers.md#your-other-middleware]: crate::guide::servers#your-other-middleware",
+    doc = "[servers.md#the-order]: crate::guide::servers#the-order",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
-    doc = "[status.md#which-checks-are-essential]: crate::guide::status#which-checks-are-essential",
     doc = "[status.md#your-own-shutdown]: crate::guide::status#your-own-shutdown",
+    doc = "[testing.md#a-leader-lock]: crate::guide::testing#a-leader-lock",
     doc = "[tracing.md]: crate::guide::tracing",
     doc = "[tracing.md#background-jobs]: crate::guide::tracing#background-jobs",
-    doc = "[tracing.md#messages-without-http]: crate::guide::tracing#messages-without-http",
+    doc = "[tracing.md#how-do-i]: crate::guide::tracing#how-do-i",
     doc = "[tracing.md#when-to-use-it]: crate::guide::tracing#when-to-use-it",
     doc = "[tracing.md#with-tonic]: crate::guide::tracing#with-tonic",
+    doc = "[troubleshooting.md]: crate::guide::troubleshooting",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/first-steps.md"))]
@@ -787,6 +798,7 @@ pub mod frameworks {}
     doc = "[examples/grpc/src/server.rs]: crate::guide::elsewhere#examples-grpc-src-server-rs",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
+    doc = "[idempotency.md#your-other-middleware]: crate::guide::idempotency#your-other-middleware",
     cfg_attr(
         not(feature = "breaker"),
         doc = "[mainstay::breaker#idempotency-keys]: crate::guide::features"
@@ -816,7 +828,6 @@ pub mod frameworks {}
         doc = "[mainstay::timeout#a-stalled-tonic-channel]: crate::guide::features"
     ),
     doc = "[mainstay::timeout#a-stalled-tonic-channel]: crate::timeout#a-stalled-tonic-channel",
-    doc = "[servers.md#your-other-middleware]: crate::guide::servers#your-other-middleware",
     doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[timeout.md#how-do-i]: crate::guide::timeout#how-do-i",
@@ -828,13 +839,19 @@ pub mod grpc {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
     doc = "[any-service.md#duplicates]: crate::guide::any_service#duplicates",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[consumers.md]: crate::guide::consumers",
     doc = "[errors.md#was-the-service-down]: crate::guide::errors#was-the-service-down",
+    doc = "[first-steps.md#the-client]: crate::guide::first_steps#the-client",
     doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[grpc.md#a-client]: crate::guide::grpc#a-client",
+    doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
+    doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
+    doc = "[grpc.md#users-roles-and-idempotency-keys]: crate::guide::grpc#users-roles-and-idempotency-keys",
     cfg_attr(
         not(feature = "http"),
         doc = "[mainstay::http::KeyHeader#nested-routers]: crate::guide::features"
@@ -894,6 +911,7 @@ pub mod grpc {}
     ),
     doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
     doc = "[retry.md]: crate::guide::retry",
+    doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
     doc = ""
@@ -964,6 +982,7 @@ pub mod layers {}
     doc = "[measurements/figures.md#limits-and-hedges]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[operations.md]: crate::guide::operations",
     doc = "[servers.md]: crate::guide::servers",
+    doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[servers.md#the-order]: crate::guide::servers#the-order",
     doc = "[status.md#the-page]: crate::guide::status#the-page",
     doc = ""
@@ -1021,6 +1040,7 @@ pub mod migrating {}
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
+    doc = "[clients.md#several-services]: crate::guide::clients#several-services",
     doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
     doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
@@ -1032,7 +1052,7 @@ pub mod migrating {}
     doc = "[features.md#if-a-feature-is-missing]: crate::guide::features#if-a-feature-is-missing",
     doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
-    doc = "[first-steps.md#when-the-service-grows]: crate::guide::first_steps#when-the-service-grows",
+    doc = "[idempotency.md#how-do-i]: crate::guide::idempotency#how-do-i",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
     doc = "[mainstay::error::Kind]: crate::error::Kind",
@@ -1118,7 +1138,9 @@ pub mod releasing {}
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
+    doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[databases.md]: crate::guide::databases",
+    doc = "[errors.md#has-the-request-run]: crate::guide::errors#has-the-request-run",
     doc = "[errors.md#why-did-it-fail]: crate::guide::errors#why-did-it-fail",
     doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
@@ -1238,15 +1260,17 @@ pub mod security {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
     doc = "[databases.md]: crate::guide::databases",
+    doc = "[examples/six_layers.rs]: crate::guide::elsewhere#examples-six_layers-rs",
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
     doc = "[idempotency.md]: crate::guide::idempotency",
-    doc = "[idempotency.md#what-not-to-do]: crate::guide::idempotency#what-not-to-do",
+    doc = "[idempotency.md#with-axum]: crate::guide::idempotency#with-axum",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
     cfg_attr(
         not(feature = "http"),
@@ -1303,7 +1327,6 @@ pub mod status {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[first-steps.md#when-the-lock-is-lost]: crate::guide::first_steps#when-the-lock-is-lost",
     doc = "[grpc.md#a-test]: crate::guide::grpc#a-test",
     cfg_attr(
         not(feature = "breaker"),
@@ -1320,6 +1343,11 @@ pub mod status {}
         doc = "[mainstay::coordination::LocalNode]: crate::guide::features"
     ),
     doc = "[mainstay::coordination::LocalNode]: crate::coordination::LocalNode",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination::LocalNode::quorum]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination::LocalNode::quorum]: crate::coordination::LocalNode::quorum",
     cfg_attr(
         not(feature = "coordination"),
         doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::guide::features"
@@ -1421,40 +1449,81 @@ pub mod troubleshooting {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[CHANGELOG.md]: crate::guide::changelog",
+    doc = "[README.md]: crate",
+    doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
+    doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
     doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
-    doc = "[batch-mode.md]: crate::guide::batch_mode",
+    doc = "[batch-mode.md#the-settings]: crate::guide::batch_mode#the-settings",
     doc = "[batching.md]: crate::guide::batching",
     doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[breaker.md#a-timeout-of-your-own]: crate::guide::breaker#a-timeout-of-your-own",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[caching.md]: crate::guide::caching",
-    doc = "[clients.md]: crate::guide::clients",
+    doc = "[caching.md#any-request-and-any-result]: crate::guide::caching#any-request-and-any-result",
+    doc = "[caching.md#gateways]: crate::guide::caching#gateways",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
+    doc = "[consumers.md]: crate::guide::consumers",
+    doc = "[consumers.md#a-rabbitmq-consumer]: crate::guide::consumers#a-rabbitmq-consumer",
+    doc = "[consumers.md#an-existing-queue]: crate::guide::consumers#an-existing-queue",
     doc = "[consumers.md#the-rules]: crate::guide::consumers#the-rules",
     doc = "[coordination.md]: crate::guide::coordination",
+    doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
+    doc = "[coordination.md#how-it-works]: crate::guide::coordination#how-it-works",
+    doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
     doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
     doc = "[databases.md]: crate::guide::databases",
+    doc = "[databases.md#the-rules]: crate::guide::databases#the-rules",
     doc = "[databases.md#with-deadpool-postgres]: crate::guide::databases#with-deadpool-postgres",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
     doc = "[degradation.md#a-second-service]: crate::guide::degradation#a-second-service",
     cfg_attr(
         docsrs,
+        doc = "[etcd/README.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html"
+    ),
+    doc = "[etcd/README.md]: crate::guide::elsewhere#stores-etcd-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/README.md#fenced-writes]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html#fenced-writes"
+    ),
+    doc = "[etcd/README.md#fenced-writes]: crate::guide::elsewhere#stores-etcd-readme-md",
+    cfg_attr(
+        docsrs,
         doc = "[etcd/README.md#keep-alive]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html#keep-alive"
     ),
     doc = "[etcd/README.md#keep-alive]: crate::guide::elsewhere#stores-etcd-readme-md",
+    doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
+    doc = "[examples/gateway.rs]: crate::guide::elsewhere#examples-gateway-rs",
+    doc = "[examples/grpc/src/server.rs]: crate::guide::elsewhere#examples-grpc-src-server-rs",
     doc = "[examples/leader_folder.rs]: crate::guide::elsewhere#examples-leader_folder-rs",
+    doc = "[examples/orders/README.md]: crate::guide::elsewhere#examples-orders-readme-md",
     doc = "[features.md#one-copy-of-metrics]: crate::guide::features#one-copy-of-metrics",
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
-    doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[grpc.md#a-client]: crate::guide::grpc#a-client",
+    doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
     doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
-    doc = "[idempotency.md]: crate::guide::idempotency",
+    doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
+    doc = "[grpc.md#your-own-codes-for-rejections]: crate::guide::grpc#your-own-codes-for-rejections",
+    doc = "[idempotency.md#a-handler-that-calls-another-service]: crate::guide::idempotency#a-handler-that-calls-another-service",
     doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
+    doc = "[idempotency.md#limits-of-idempotency-keys]: crate::guide::idempotency#limits-of-idempotency-keys",
     doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
+    doc = "[idempotency.md#your-other-middleware]: crate::guide::idempotency#your-other-middleware",
+    cfg_attr(
+        docsrs,
+        doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
+    ),
+    doc = "[kubernetes/README.md]: crate::guide::elsewhere#stores-kubernetes-readme-md",
     doc = "[layers.md]: crate::guide::layers",
-    doc = "[limits.md]: crate::guide::limits",
+    doc = "[limits.md#a-quota]: crate::guide::limits#a-quota",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
+    cfg_attr(
+        not(feature = "chaos"),
+        doc = "[mainstay::chaos]: crate::guide::features"
+    ),
+    doc = "[mainstay::chaos]: crate::chaos",
     cfg_attr(
         not(feature = "coordination"),
         doc = "[mainstay::coordination::QuorumLease]: crate::guide::features"
@@ -1469,12 +1538,27 @@ pub mod troubleshooting {}
         doc = "[mainstay::http::KeyHeader#nested-routers]: crate::guide::features"
     ),
     doc = "[mainstay::http::KeyHeader#nested-routers]: crate::http::KeyHeader#nested-routers",
+    cfg_attr(
+        not(feature = "switch"),
+        doc = "[mainstay::switch]: crate::guide::features"
+    ),
+    doc = "[mainstay::switch]: crate::switch",
     doc = "[migrating.md]: crate::guide::migrating",
     doc = "[migrating.md#towers-layers]: crate::guide::migrating#towers-layers",
     doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
     doc = "[operations.md#from-a-symptom-to-its-cause]: crate::guide::operations#from-a-symptom-to-its-cause",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
     doc = "[operations.md#metrics]: crate::guide::operations#metrics",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html"
+    ),
+    doc = "[postgres/README.md]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#a-job-on-one-replica]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#a-job-on-one-replica"
+    ),
+    doc = "[postgres/README.md#a-job-on-one-replica]: crate::guide::elsewhere#stores-postgres-readme-md",
     cfg_attr(
         docsrs,
         doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
@@ -1490,13 +1574,31 @@ pub mod troubleshooting {}
         doc = "[postgres/operations.md#logical-replication]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/operations/index.html#logical-replication"
     ),
     doc = "[postgres/operations.md#logical-replication]: crate::guide::elsewhere#stores-postgres-docs-operations-md",
-    doc = "[recipes.md]: crate::guide::recipes",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/outbox.md#during-an-outage-of-the-broker]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/index.html#during-an-outage-of-the-broker"
+    ),
+    doc = "[postgres/outbox.md#during-an-outage-of-the-broker]: crate::guide::elsewhere#stores-postgres-docs-outbox-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/outbox.md#guarantees]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/index.html#guarantees"
+    ),
+    doc = "[postgres/outbox.md#guarantees]: crate::guide::elsewhere#stores-postgres-docs-outbox-md",
+    doc = "[recipes.md#a-new-token-after-a-401]: crate::guide::recipes#a-new-token-after-a-401",
+    doc = "[recipes.md#a-server-without-a-proxy]: crate::guide::recipes#a-server-without-a-proxy",
     doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
+    doc = "[recipes.md#no-retry-for-one-request]: crate::guide::recipes#no-retry-for-one-request",
+    cfg_attr(
+        docsrs,
+        doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
+    ),
+    doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
     cfg_attr(
         docsrs,
         doc = "[redis/README.md#a-cluster]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#a-cluster"
     ),
     doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
+    doc = "[retry.md#defaults]: crate::guide::retry#defaults",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     cfg_attr(
@@ -1504,18 +1606,23 @@ pub mod troubleshooting {}
         doc = "[saga/README.md]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html"
     ),
     doc = "[saga/README.md]: crate::guide::elsewhere#crates-saga-readme-md",
-    doc = "[scheduled-jobs.md#in-a-process-that-exits]: crate::guide::scheduled_jobs#in-a-process-that-exits",
+    cfg_attr(
+        docsrs,
+        doc = "[saga/README.md#participants]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html#participants"
+    ),
+    doc = "[saga/README.md#participants]: crate::guide::elsewhere#crates-saga-readme-md",
+    doc = "[scatter.md]: crate::guide::scatter",
+    doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
     doc = "[scheduled-jobs.md#in-a-service-that-keeps-running]: crate::guide::scheduled_jobs#in-a-service-that-keeps-running",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
-    doc = "[servers.md#limits-of-idempotency-keys]: crate::guide::servers#limits-of-idempotency-keys",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
-    doc = "[servers.md#your-other-middleware]: crate::guide::servers#your-other-middleware",
     doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
     doc = "[stacks.toml]: crate::guide::stack_settings",
     doc = "[status.md]: crate::guide::status",
     doc = "[tracing.md]: crate::guide::tracing",
     doc = "[tracing.md#how-do-i]: crate::guide::tracing#how-do-i",
+    doc = "[tracing.md#spans-for-opentelemetry]: crate::guide::tracing#spans-for-opentelemetry",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/upgrading.md"))]
