@@ -1,4 +1,5 @@
-//! A layer that is turned off ends no call, and can be turned on and off while calls run.
+//! Single cases for layers that are off, with their strictest settings and HTTP requests. They also
+//! cover the layers for bodies, headers and leaders, which the random traffic does not have.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -25,9 +26,9 @@ use mainstay::{Deadline, Error, error};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-type Client = BoxCloneSyncService<Request<()>, Response<()>, Error<Infallible>>;
+use crate::support::MS;
 
-const MS: Duration = Duration::from_millis(1);
+type Client = BoxCloneSyncService<Request<()>, Response<()>, Error<Infallible>>;
 
 /// A service that fails after 50 ms.
 fn failing() -> Client {
