@@ -135,6 +135,17 @@ async fn hold_lasts_if_a_stopped_job_is_not_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn job_that_is_not_dropped_adds_no_time_to_the_hold() {
+    let (election, _server) = election();
+    let start = Instant::now();
+    let mut job = pin!(election.lead_once(HOLD, |_| pending::<()>()));
+    timeout(SECOND, job.as_mut()).await.unwrap_err();
+    election.shutdown(Duration::MAX).await;
+    let held = start.elapsed();
+    assert!((HOLD..=HOLD + GRAIN).contains(&held), "{held:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn lost_held_lease_does_not_block_next_leader() {
     let (nodes, server) = nodes(2);
     let guard = nodes[0].campaign().await.unwrap();
