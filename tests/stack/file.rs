@@ -274,9 +274,13 @@ fn files_are_read_as_people_save_them() {
 #[test]
 fn file_changes_a_cache_without_a_size_limit() -> Result<(), BoxError> {
     let largest = i64::MAX.unsigned_abs();
-    for capacity in [largest, largest + 1, u64::MAX] {
+    let configs = [largest, largest + 1, u64::MAX].map(|capacity| {
+        let read = serde_json::from_value(serde_json::json!({ "capacity": capacity }));
+        [CacheConfig::default().capacity(capacity), read.unwrap()]
+    });
+    for config in configs.into_iter().flatten() {
         let (registry, folder) = (Registry::new(), Folder::new());
-        let cache = CacheLayer::http("prices", CacheConfig::default().capacity(capacity))?;
+        let cache = CacheLayer::http("prices", config)?;
         let handle = cache.handle();
         let stack = Stack::client("prices").cache(cache);
         let _stack = stack.registry(&registry).build()?;
