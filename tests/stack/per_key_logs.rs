@@ -157,7 +157,7 @@ async fn weight_of_an_endpoint_that_a_key_lacks_is_logged() {
     let (registry, events) = (Registry::new(), Events::capture());
     let regions = PerKeyLayer::per_host("api", |host| {
         let region = if host.starts_with("us") { "us" } else { "eu" };
-        let endpoints = [1, 2].map(|it| Endpoint::url(&format!("http://{region}-{it}")).unwrap());
+        let endpoints = [1, 2].map(|it| Endpoint::url(format!("http://{region}-{it}")).unwrap());
         let balance = BalanceLayer::http(host.clone(), endpoints, BalanceConfig::default())?;
         Stack::client(host).balance(balance).build()
     });
