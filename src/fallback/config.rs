@@ -21,7 +21,8 @@ impl Default for FallbackConfig {
 
 impl FallbackConfig {
     crate::settings::setters! {
-        /// Turns the layer on or off. While it is off, callers get the failures. Default: `true`.
+        /// Turns the layer on or off. While it is off, callers get the failures. It still
+        /// rejects a call whose inner service is not ready by the deadline. Default: `true`.
         pub const fn enabled(enabled: bool);
     }
 }
