@@ -82,12 +82,13 @@ async fn hanging_tier_fails_over_at_the_max_of_send_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn impatient_callers_move_no_call_to_the_next_tier() {
-    let fleet = Fleet::new([Act::Takes(SECOND / 2), WORKS]);
+    let fleet = Fleet::new([WORKS; 2]);
     let client = stack_with_max(&fleet.tiers(1));
-    // Without a usual latency, a cancelled call would count as a failure.
     in_turn(&client, 10).await;
+    // After 50 ms, five times the usual latency, a timeout is a failure, but a cancellation is not.
+    fleet.set([0], Act::Takes(SECOND / 2));
     for key in 0..50 {
-        let call = Deadline::within(SECOND / 5).scope(get(&client, key));
+        let call = Deadline::within(SECOND / 20).scope(get(&client, key));
         assert_eq!(call.await, None);
     }
     assert_eq!(fleet.counts(), [60, 0]);
