@@ -1499,6 +1499,7 @@ pub mod troubleshooting {}
     doc = "[examples/orders/README.md]: crate::guide::elsewhere#examples-orders-readme-md",
     doc = "[features.md#one-copy-of-metrics]: crate::guide::features#one-copy-of-metrics",
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
+    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[grpc.md#a-client]: crate::guide::grpc#a-client",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
