@@ -89,7 +89,7 @@
 //!   starts unused.
 //! - A key that is idle during two changes skips the limit between them. Say that a key has used
 //!   100 of 100 a day. The limit then becomes 100 a minute for ten minutes, and then 120 a minute.
-//!   That key has only 20 left.
+//!   The key has only 20 units left.
 //!
 //! # Keys
 //! Choose a key that a client cannot change at will. With a new key for each request, it would
