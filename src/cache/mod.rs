@@ -89,6 +89,9 @@
 //!
 //! Without a scope, the body of a request must be `Bytes`, `String`, `Vec<u8>`, `&str`,
 //! `Full<Bytes>`, or that of reqwest or axum. Any other type bypasses the cache.
+//! With a scope, any other type counts as empty, unless the request has a `Content-Length` or a
+//! `Transfer-Encoding`. A `BoxBody` or `UnsyncBoxBody` of `Bytes` also bypasses the cache if its
+//! size hint shows data, and its error is `Infallible`, `BoxError`, `io::Error` or hyper's.
 //!
 //! Inside `nest` of axum 0.8, the key has the whole path. **With an older axum, put the cache
 //! around the outermost router.** Otherwise paths that differ only in the prefix share a response.

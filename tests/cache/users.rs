@@ -1,8 +1,12 @@
 //! One user never gets another's response.
 
+use std::convert::Infallible;
+
 use axum::extract::OriginalUri;
+use bytes::Bytes;
 use futures::future::join_all;
 use http::Request;
+use http_body_util::{BodyExt as _, Full};
 use mainstay::cache::CacheStatus;
 use mainstay::chaos::{ChaosConfig, ChaosLayer};
 use mainstay::context::Baggage;
@@ -10,7 +14,7 @@ use mainstay::stack::Stack;
 use mainstay::{Deadline, Priority};
 use tokio::time::Instant;
 use tower::layer::util::Identity;
-use tower::{Layer, ServiceExt};
+use tower::{BoxError, Layer, ServiceExt};
 
 use crate::support::{Events, MS, SECOND};
 use crate::web::{FRESH, HttpCache, Web, config, http, request};
@@ -318,4 +322,36 @@ async fn inner_layer_of_this_crate_prevents_no_sharing() {
         client.clone().oneshot(request("/", user)).await.unwrap();
     }
     assert_eq!(web.fetches(), 1);
+}
+
+/// Sends two GETs with these bodies through a cache with a scope. Returns the number of fetches.
+async fn fetches_with_bodies<B: Send + 'static>(bodies: [B; 2]) -> usize {
+    let web = Web::new(private().scope(|_| ""), FRESH);
+    let without_body = |request: Request<B>| request.map(|_| String::new());
+    let client = web
+        .cache
+        .layer(web.origin.clone().map_request(without_body));
+    for body in bodies {
+        let request = request("/search", "").map(|_| body);
+        client.clone().oneshot(request).await.unwrap();
+    }
+    web.fetches()
+}
+
+async fn assert_boxed_body_bypasses<E: 'static>() {
+    let body = |text| Full::<Bytes>::from(text).map_err(|never| -> E { match never {} });
+    for (texts, fetches) in [(["ann", "bob"], 2), (["", ""], 1)] {
+        let sync = texts.map(|text| body(text).boxed());
+        assert_eq!(fetches_with_bodies(sync).await, fetches, "{texts:?}");
+        let unsync = texts.map(|text| body(text).boxed_unsync());
+        assert_eq!(fetches_with_bodies(unsync).await, fetches, "{texts:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn get_with_a_boxed_body_bypasses_a_cache_with_a_scope() {
+    assert_boxed_body_bypasses::<Infallible>().await;
+    assert_boxed_body_bypasses::<BoxError>().await;
+    assert_boxed_body_bypasses::<std::io::Error>().await;
+    assert_boxed_body_bypasses::<hyper::Error>().await;
 }
