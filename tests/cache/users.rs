@@ -1,6 +1,7 @@
 //! One user never gets another's response.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use axum::extract::OriginalUri;
 use bytes::Bytes;
@@ -354,4 +355,50 @@ async fn get_with_a_boxed_body_bypasses_a_cache_with_a_scope() {
     assert_boxed_body_bypasses::<BoxError>().await;
     assert_boxed_body_bypasses::<std::io::Error>().await;
     assert_boxed_body_bypasses::<hyper::Error>().await;
+}
+
+/// Two users read `/inbox` at once. Returns the time that they need.
+async fn time_of_two_readers(web: &Web) -> Duration {
+    let began = Instant::now();
+    join_all(["authorization: ann", "authorization: bob"].map(|user| web.get("/inbox", user)))
+        .await;
+    began.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn users_of_a_personal_url_do_not_queue_after_a_write() {
+    for lines in [
+        "cache-control: no-store",
+        "cache-control: private, max-age=60",
+    ] {
+        let web = Web::new(shared(), lines);
+        web.get("/inbox", "authorization: ann").await;
+        for _ in 0..2 {
+            web.get("POST /inbox", "authorization: eve").await;
+            let fetches = web.fetches();
+            assert_eq!(time_of_two_readers(&web).await, 10 * MS, "{lines}");
+            assert_eq!(web.fetches(), fetches + 2, "the write invalidates the URL");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn users_of_a_public_url_share_one_fetch_after_a_write() {
+    let web = Web::new(shared(), "cache-control: public, max-age=60");
+    web.get("/inbox", "authorization: ann").await;
+    web.get("POST /inbox", "authorization: eve").await;
+    time_of_two_readers(&web).await;
+    assert_eq!(web.fetches(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn written_personal_urls_evict_no_fresh_response() {
+    let cache = http(config().capacity(50_000)).shared();
+    let web = Web::new(cache, "cache-control: private, max-age=60");
+    web.get("/kept", "").await;
+    for page in 0..500 {
+        web.get(&format!("/{page}"), "").await;
+        web.get(&format!("DELETE /{page}"), "").await;
+    }
+    assert_eq!(web.get("/kept", "").await.status, CacheStatus::Hit);
 }
