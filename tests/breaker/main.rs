@@ -12,6 +12,7 @@ mod low_traffic;
 mod not_ready;
 mod opening;
 mod outage_detection;
+mod ramp;
 mod readiness;
 mod second_outage;
 mod settle;
