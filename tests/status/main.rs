@@ -3,6 +3,7 @@
 mod checks;
 mod draining_leader;
 mod dry_run;
+mod essential_circuit;
 mod growth;
 mod layers;
 mod page;
@@ -12,3 +13,5 @@ mod recent;
 mod server;
 mod shutdown;
 mod stream;
+#[path = "../support/mod.rs"]
+pub mod support;
