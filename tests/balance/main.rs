@@ -15,6 +15,7 @@ mod keys;
 mod lab;
 mod lists;
 mod operation;
+mod rollouts;
 mod scenario;
 #[path = "../support/mod.rs"]
 pub mod support;
