@@ -13,12 +13,13 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use mainstay::balance::{Balance, BalanceConfig, BalanceHandle, Endpoint};
 use mainstay::grpc::IdempotentMethods;
+use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer};
 use mainstay::stack::Stack;
 use mainstay::{Deadline, Rng};
 use tokio::time::sleep;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
-use tower::{ServiceExt, service_fn};
+use tower::{Layer as _, ServiceExt, service_fn};
 
 use crate::fixtures::{ejected, in_flight};
 use crate::support::{MS, SECOND};
@@ -254,4 +255,25 @@ async fn idle_streams_send_no_calls_to_an_endpoint_that_fails() {
 async fn old_streams_do_not_skew_the_shares_of_a_burst() {
     let calls = calls_beside_streams(End::Trailers(0), false, 60 * SECOND, Duration::ZERO).await;
     assert!((95..=105).contains(&calls), "{calls}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn body_timeout_without_limits_hides_no_trailers() {
+    let off = BodyTimeoutConfig::default().enabled(false);
+    let unlimited = BodyTimeoutConfig::default()
+        .first(Duration::MAX)
+        .idle(Duration::MAX);
+    for config in [off, unlimited] {
+        let endpoints = endpoints(End::Trailers(14), 1);
+        let pool = Balance::grpc("stock", endpoints, BalanceConfig::default()).unwrap();
+        let limit = BodyTimeoutLayer::new("stock", config).unwrap();
+        let stack = Stack::tonic_client("stock", IdempotentMethods::default());
+        let client = stack.build().unwrap().service(limit.layer(pool.clone()));
+        for _ in 0..20 {
+            let request = Request::post("/shop.Stock/Get").body(Body::empty());
+            let response = client.clone().oneshot(request.unwrap()).await.unwrap();
+            response.collect().await.unwrap();
+        }
+        assert_eq!(ejected(&pool.handle()), [0]);
+    }
 }
