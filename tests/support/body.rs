@@ -1,11 +1,13 @@
 //! Bodies with chosen frames.
 
 use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::stream;
 use http::HeaderMap;
-use http_body::Frame;
+use http_body::{Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 
@@ -54,4 +56,42 @@ pub fn frames<const N: usize>(items: [Item; N]) -> Body {
 pub fn full(bytes: impl AsRef<[u8]>) -> Body {
     let body = Full::new(Bytes::copy_from_slice(bytes.as_ref()));
     body.map_err(|never| match never {}).boxed_unsync()
+}
+
+/// A body whose size comes from a `Content-Length`, whatever its frames are.
+#[derive(Debug)]
+pub struct Declared<B> {
+    bytes_left: u64,
+    inner: Pin<Box<B>>,
+}
+
+impl<B> Declared<B> {
+    /// Declares this length for `inner`.
+    pub fn new(length: u64, inner: B) -> Self {
+        Self {
+            bytes_left: length,
+            inner: Box::pin(inner),
+        }
+    }
+}
+
+impl<B: http_body::Body<Data = Bytes>> http_body::Body for Declared<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Item<B::Error>>> {
+        let item = ready!(self.inner.as_mut().poll_frame(cx));
+        if let Some(Ok(frame)) = &item {
+            self.bytes_left -= frame.data_ref().map_or(0, |data| data.len() as u64);
+        }
+        Poll::Ready(item)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.inner.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.bytes_left)
+    }
 }

@@ -24,7 +24,7 @@ mod rejection;
 mod time;
 
 pub use amounts::{few_of, is_thorough, rounds, short_or};
-pub use body::{Body, Broken, Item, data, frames, full, headers, trailers};
+pub use body::{Body, Broken, Declared, Item, data, frames, full, headers, trailers};
 pub use compiler::{assert_allocations, is_exact, size_limit};
 pub use events::{Events, Line};
 pub use manner::Manner;

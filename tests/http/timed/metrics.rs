@@ -15,7 +15,7 @@ use tower::{Layer, ServiceExt, service_fn};
 use super::fixtures::{
     Broken, NEARLY, NEVER, assert_on_time, config, limits, next, paced, poll, read, silent,
 };
-use crate::support::{MS, Metrics, SECOND, data, trailers};
+use crate::support::{Declared, MS, Metrics, SECOND, data, trailers};
 
 fn layer() -> (BodyTimeoutLayer, Metrics) {
     let metrics = Metrics::of("body_timeout", "db");
@@ -185,4 +185,33 @@ async fn manually_wrapped_body_has_no_metrics() {
     });
     assert!(read(&mut body).await.1.is_some());
     assert_eq!(metrics.series(), 0);
+}
+
+/// Returns a body of two bytes. Like reqwest's, it has an exact size, but no early end of stream.
+fn two_bytes() -> impl http_body::Body<Data = Bytes, Error = Broken> {
+    Declared::new(2, paced(vec![(MS, data("a")), (MS, data("b"))], false))
+}
+
+/// hyper drops a body after its declared length, and does not poll for its end.
+#[tokio::test(start_paused = true)]
+async fn body_dropped_after_all_its_data_counts_as_ok() {
+    let (layer, metrics) = layer();
+    for (polls, outcome) in [(1, "cancelled"), (2, "ok"), (3, "ok")] {
+        let mut body = call(&layer, two_bytes).await;
+        for _ in 0..polls {
+            next(&mut body).await;
+        }
+        drop(body);
+        assert_eq!(metrics.changes(), [format!("calls_total{{{outcome}}} 1")]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failure_after_all_data_is_not_counted_as_ok() {
+    let (layer, metrics) = layer();
+    let breaks = vec![(MS, data("a")), (MS, Err(Broken(1)))];
+    let mut body = call(&layer, || Declared::new(1, paced(breaks, false))).await;
+    assert!(read(&mut body).await.1.is_some());
+    drop(body);
+    assert_eq!(metrics.changes(), ["calls_total{error} 1"]);
 }
