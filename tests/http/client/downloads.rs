@@ -18,7 +18,7 @@ use mainstay::{Deadline, Executed, Kind, StackError, error};
 use tower::{BoxError, Layer, ServiceBuilder, ServiceExt, service_fn};
 
 use super::fixtures::{Server, Then, breaker, chain, counts, get, rejection, respond, stalling};
-use crate::support::{Body, Broken, SECOND, data, frames, full, trailers};
+use crate::support::{Body, Broken, Declared, SECOND, data, frames, full, trailers};
 
 const WHOLE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\nconnection: close\r\n\r\nhello";
 const CUT: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\nconnection: close\r\n\r\nhel";
@@ -162,6 +162,19 @@ async fn body_above_the_cap_is_rejected() {
         ];
         assert_eq!(chain(&*error), expected);
     }
+}
+
+/// Over HTTP/2, hyper can give the ended body of a HEAD the length that the response declares.
+#[tokio::test(start_paused = true)]
+async fn ended_body_with_a_declared_length_is_not_too_large() {
+    let client = ask(Method::HEAD, |_| Declared::new(6, full("")).boxed_unsync()).await;
+    client.assert(1, (1, 0));
+    assert_eq!(client.result.unwrap().body().as_bytes(), "");
+
+    let service =
+        service_fn(|_: Request<()>| respond(|| Declared::new(6, full("")).boxed_unsync()));
+    let service = CollectBodyLayer::new("files").cap(5).layer(service);
+    service.oneshot(Request::new(())).await.unwrap();
 }
 
 /// Makes one call and returns the collected response.
