@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mainstay::retry::{Replay as _, Retry, RetryConfig, RetryLayer, Stop, WindowedBudget};
-use mainstay::{Deadline, Failure, Outcome};
+use mainstay::{Deadline, Failure, Kind, Outcome};
 use std::sync::Arc;
 use tokio::time::Instant;
 use tower::buffer::BufferLayer;
@@ -13,7 +13,7 @@ use tower_test::mock::{self, Handle, Mock};
 
 use crate::fixtures::*;
 use crate::stops::stops;
-use crate::support::{MS, SECOND};
+use crate::support::{MS, SECOND, rejection};
 
 #[tokio::test(start_paused = true)]
 async fn attempts_pass_a_concurrency_limit_and_a_buffer() {
@@ -207,4 +207,19 @@ async fn service_gives_access_to_the_inner_service() {
     service.call(Request::default()).await.unwrap();
     assert_eq!(service.get_ref().calls(), 1);
     assert_eq!(service.into_inner().calls(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_call_releases_the_permit_of_an_inner_limit() {
+    let server = Server::new([OK]);
+    let mut idle = layer(exact()).layer(ConcurrencyLimitLayer::new(1).layer(server.handle()));
+    let other = idle.clone();
+    let late = async { idle.ready().await.unwrap().call(Request::default()).await };
+    let result = Deadline::within(Duration::ZERO).scope(late).await;
+    assert_eq!(rejection(result).kind(), Kind::DeadlineExceeded);
+
+    let call = tokio::time::timeout(SECOND, other.oneshot(Request::default()));
+    call.await.expect("the permit is free").unwrap();
+    idle.oneshot(Request::default()).await.unwrap();
+    assert_eq!(server.calls(), 2);
 }
