@@ -2,13 +2,13 @@
 
 use futures::future::join_all;
 use mainstay::idempotency::{IdempotencyConfig, StoreDown};
-use mainstay::{Deadline, Executed, Kind};
+use mainstay::{Deadline, Executed, Kind, Rng};
 use tokio::time::{Instant, sleep};
 use tracing::Level;
 
-use crate::fixtures::{Act, App, kind, pay, text, with_key};
-use crate::map_store::{Fault, Op};
-use crate::support::{Events, MS, Metrics, SECOND};
+use crate::fixtures::{Act, App, kind, layer, pay, text, with_key};
+use crate::map_store::{Fault, MapStore, Op};
+use crate::support::{Events, MS, Metrics, SECOND, seeds};
 
 fn config() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()
@@ -265,4 +265,26 @@ async fn handlers_without_the_store_are_still_limited() {
     sleep(SECOND).await;
     assert_eq!(kind(&app.call(pay()).await), Kind::BulkheadFull);
     assert_eq!(app.handler.runs(), 2);
+}
+
+/// Otherwise a duplicate finds the key expired, and runs again although the store works.
+#[tokio::test(start_paused = true)]
+async fn result_is_stored_soon_after_an_outage_within_the_lease() {
+    let config = IdempotencyConfig::at_least_once();
+    for fault in [Fault::Error, Fault::Hang] {
+        for seed in seeds(0..20) {
+            let node = MapStore::default().node();
+            let seeded = layer(config.clone(), &node).rng(Rng::seeded(seed));
+            let app = App::with_layer(seeded, node, [Act::RespondAfter(100 * MS)]);
+            let call = app.start(pay()).await;
+            app.node.is_down(fault);
+            sleep(25 * SECOND).await;
+            app.node.is_down(Fault::None);
+            // A request that hangs first ends at its timeout.
+            sleep(4 * SECOND).await;
+            call.await.unwrap().unwrap();
+            let duplicate = app.call(pay()).await;
+            assert!(duplicate.is_ok_and(|it| it.is_replay), "{fault:?}");
+        }
+    }
 }

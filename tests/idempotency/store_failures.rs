@@ -1,12 +1,12 @@
 //! Tests of a store that is down, slow or full, or that loses responses.
 
 use mainstay::idempotency::{IdempotencyConfig, StoreDown, Stored};
-use mainstay::{Executed, Kind};
+use mainstay::{Executed, Kind, Rng};
 use std::error::Error as _;
 use tokio::time::{Instant, sleep};
 
 use crate::fixtures::{
-    Act, App, LEASE, expect_rejection, kind, pay, run_ready_tasks, text, with_key,
+    Act, App, LEASE, expect_rejection, kind, layer, pay, run_ready_tasks, text, with_key,
 };
 use crate::map_store::{Fault, MapStore, Op, State};
 use crate::support::{MS, SECOND};
@@ -154,7 +154,8 @@ async fn unstored_result_is_returned_and_retried() {
 /// The retries end at the ceiling.
 #[tokio::test(start_paused = true)]
 async fn result_is_retried_until_the_ceiling() {
-    let app = App::new(config(), []);
+    let node = MapStore::default().node();
+    let app = App::with_layer(layer(config(), &node).rng(Rng::seeded(1)), node, []);
     app.node.always(Op::Finish, Fault::Error);
     app.call(pay()).await.unwrap();
     sleep(SECOND * 300).await;
