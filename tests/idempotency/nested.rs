@@ -2,9 +2,12 @@
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use mainstay::idempotency::{Execution, IdempotencyConfig, RunOnce, StoreDown, release_key};
-use tokio::time::sleep;
+use mainstay::{Kind, StackError as _};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 use tower::{Layer as _, Service as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{CallResult, Request, Service, layer, pay, response, with_key};
@@ -121,4 +124,60 @@ async fn spawned_call_is_not_part_of_the_handlers_execution() {
     service.clone().oneshot(pay()).await.unwrap();
     sleep(60 * SECOND).await;
     assert_eq!((CHARGES.load(Relaxed), REPLAYS.load(Relaxed)), (1, 1));
+}
+
+/// The time for which a payment waits for its shipment, and the time that it then needs to end.
+#[derive(Clone, Copy)]
+struct Payment {
+    patience: Duration,
+    rest: Duration,
+}
+
+/// Runs a payment that starts a shipment. After 10 s, the shipment runs the payment's key again.
+/// Returns the result of that duplicate, which is true if its function has run.
+async fn duplicate_from_a_shipment(payment: Payment) -> Result<bool, Kind> {
+    let config = IdempotencyConfig::at_most_once();
+    let store = MapStore::default();
+    let payments = RunOnce::new("payments", config.clone(), store.node()).unwrap();
+    let shipments = RunOnce::new("shipments", config, store.node()).unwrap();
+    let (report, result) = oneshot::channel();
+    let same_payments = payments.clone();
+    let ship = async move || {
+        sleep(10 * SECOND).await;
+        let duplicate = same_payments.run("order", async || Ok::<_, &str>(true));
+        let result = duplicate.await.map_err(|it| it.rejection().unwrap().kind());
+        report.send(result).unwrap();
+        Ok::<_, &str>(())
+    };
+    let charge = async move || {
+        drop(timeout(payment.patience, shipments.run("order", ship)).await);
+        sleep(payment.rest).await;
+        Ok::<_, &str>(false)
+    };
+    payments.run("order", charge).await.unwrap();
+    result.await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn abandoned_inner_call_does_not_run_the_outer_key_again() {
+    let has_ended = Payment {
+        patience: SECOND,
+        rest: Duration::ZERO,
+    };
+    assert_eq!(duplicate_from_a_shipment(has_ended).await, Ok(false));
+    let still_runs = Payment {
+        patience: SECOND,
+        rest: 60 * SECOND,
+    };
+    let duplicate = duplicate_from_a_shipment(still_runs).await;
+    assert_eq!(duplicate, Err(Kind::InFlight));
+}
+
+#[tokio::test(start_paused = true)]
+async fn awaited_inner_call_is_part_of_the_outer_key() {
+    let waits = Payment {
+        patience: 60 * SECOND,
+        rest: Duration::ZERO,
+    };
+    assert_eq!(duplicate_from_a_shipment(waits).await, Ok(true));
 }
