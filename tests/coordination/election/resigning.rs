@@ -6,9 +6,11 @@ use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use mainstay::coordination::{LeaderElection, Resigned};
+use mainstay::coordination::{LeaderElection, LocalNode, Resigned};
+use tokio::time::{Instant, sleep};
 
 use super::fixtures::settle;
+use crate::support::{MS, SECOND};
 
 /// Tries the lock as soon as it is woken, as a task on another thread can.
 struct EagerCandidate {
@@ -43,4 +45,46 @@ async fn try_campaign_right_after_resign_finds_the_lock_free() {
     assert_eq!(candidate.found_it_taken.get(), Some(&false));
     assert_eq!(resigning.await, Resigned::Free);
     assert!(candidate.election.try_campaign().await.unwrap().is_some());
+}
+
+/// Shuts the leader down while its work needs `work_time` to stop, and then resigns. Returns the
+/// result, and whether another node can lead at once.
+async fn resign_after_shutdown(work_time: Duration, grace: Duration) -> (Resigned, bool) {
+    let [leader, other, _] = LocalNode::quorum("job").unwrap();
+    let guard = leader.election().campaign().await.unwrap();
+    // Work holds the lease until its future is dropped.
+    let work = guard.term().run(async {});
+    tokio::spawn(async move {
+        sleep(work_time).await;
+        drop(work);
+    });
+    let election = leader.election().clone();
+    tokio::spawn(async move { election.shutdown(Duration::MAX).await });
+    guard.lost().await;
+    let resigned = guard.resign(grace).await;
+    let next = other.election().try_campaign().await.unwrap();
+    (resigned, next.is_some())
+}
+
+#[tokio::test(start_paused = true)]
+async fn resign_after_a_shutdown_waits_for_the_release() {
+    for work_time in [Duration::ZERO, 500 * MS, 1500 * MS] {
+        let result = resign_after_shutdown(work_time, Duration::MAX).await;
+        assert_eq!(result, (Resigned::Free, true), "{work_time:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn resign_after_a_shutdown_is_pending_after_its_grace() {
+    let result = resign_after_shutdown(1500 * MS, SECOND).await;
+    assert_eq!(result, (Resigned::Pending, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn resign_with_stuck_work_ends_with_the_lease() {
+    let began = Instant::now();
+    let (resigned, _) = resign_after_shutdown(3600 * SECOND, Duration::MAX).await;
+    assert_eq!(resigned, Resigned::Free);
+    let took = began.elapsed();
+    assert!((1800 * MS..=2100 * MS).contains(&took), "{took:?}");
 }
