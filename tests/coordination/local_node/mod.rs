@@ -2,6 +2,7 @@
 
 mod histories;
 
+use std::future::pending;
 use std::time::Duration;
 
 use mainstay::ConfigError;
@@ -118,4 +119,26 @@ async fn sleep_keeps_the_term_and_advance_ends_it() {
     assert!(guard.term().is_valid());
     advance(60 * SECOND).await;
     assert!(!guard.term().is_valid());
+}
+
+/// The acceptors can still have the lease of the lost term when the node campaigns again.
+#[tokio::test(start_paused = true)]
+async fn deposed_node_never_reports_itself_as_the_leader() {
+    for cut in (1700..2600).step_by(150) {
+        let [node, ..] = LocalNode::quorum::<3>("lock").unwrap();
+        let election = node.election().clone();
+        let job = tokio::spawn(async move { election.lead(|_| pending::<()>()).await });
+        sleep(MS).await;
+        node.disconnect();
+        sleep(cut * MS).await;
+        node.reconnect();
+        for _ in 0..800 {
+            sleep(5 * MS).await;
+            if let Leadership::Follower { leader } = node.election().leadership() {
+                assert_eq!(leader, None, "after a cut of {cut} ms");
+            }
+        }
+        assert!(node.election().is_leader());
+        job.abort();
+    }
 }
