@@ -150,3 +150,22 @@ async fn faults_that_a_handle_stopped_stay_stopped() -> Result<(), BoxError> {
     assert!(!keys.passes("old").await && !keys.passes("newer").await);
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn table_of_one_key_leaves_a_shared_switch_alone() -> Result<(), BoxError> {
+    for is_known in [true, false] {
+        let (switch, registry) = (Switch::new("job", true), Registry::new());
+        let keys = Keys::new(&switch, &registry)?;
+        if is_known {
+            assert!(keys.passes("bad").await);
+        }
+        let chaos = json!({ "enabled": true, "fail": "100%" });
+        let tables = json!({ "bad": { "switch": "off", "chaos": chaos } });
+        registry.apply(json!({ "job": { "keys": tables } }))?;
+        assert!(!keys.passes("bad").await, "its own layer has changed");
+        assert!(keys.passes("good").await && switch.is_on());
+        registry.apply(json!({ "job": { "switch": "off" } }))?;
+        assert!(!switch.is_on());
+    }
+    Ok(())
+}

@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::time::sleep;
 use tower::{Layer as _, ServiceExt as _};
 
-use crate::support::SECOND;
+use crate::support::{Events, SECOND};
 
 /// Stacks for at most two hosts, with one quota.
 struct Hooks<F> {
@@ -66,5 +66,28 @@ async fn removed_line_restores_the_shared_quota_of_the_code() {
         }
         registry.apply(json!({})).unwrap();
         assert_eq!(hooks.quota.config(), QuotaConfig::from(rate), "{hosts:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn key_table_that_names_a_shared_layer_warns() {
+    for is_known in [true, false] {
+        let (registry, events) = (Registry::new(), Events::capture());
+        let hooks = hooks(&registry, Rate::per_second(100));
+        if is_known {
+            (hooks.call)("slow").await;
+        }
+        let keys = json!({ "slow": { "quota": "5/s" }, "other": { "timeout": "5s" } });
+        let file = json!({ "hooks": { "quota": "50/s", "keys": keys } });
+        registry.apply(file).unwrap();
+        for host in ["slow", "other", "slow"] {
+            (hooks.call)(host).await;
+        }
+        let warnings = events.warnings_with("a layer that all keys share");
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert!(
+            warnings[0].contains("hooks.keys.slow.quota"),
+            "{warnings:?}"
+        );
     }
 }
