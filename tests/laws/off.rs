@@ -14,7 +14,7 @@ use crate::traffic::{results_without_layer, send, simulate};
 #[test]
 fn layer_that_is_off_equals_no_layer() {
     let has_backpressure = |seed| Neighbours::of(seed).has_backpressure();
-    let exceptions = [
+    let mut exceptions = vec![
         Exception {
             layer: "balance",
             reason: "it has no setting `enabled`, because every call needs an endpoint",
@@ -31,6 +31,7 @@ fn layer_that_is_off_equals_no_layer() {
             applies: has_backpressure,
         },
     ];
+    exceptions.extend(["bulkhead", "rate", "quota", "cache", "idempotency"].map(waits_in_call));
     check(&exceptions, |kind, seed| {
         assert_equals_no_layer(kind, seed, Mode::Off);
     });
@@ -38,11 +39,20 @@ fn layer_that_is_off_equals_no_layer() {
 
 #[test]
 fn layer_in_a_dry_run_equals_no_layer() {
-    check(&[], |kind, seed| {
+    check(&["bulkhead", "rate"].map(waits_in_call), |kind, seed| {
         if kind.has_dry_run {
             assert_equals_no_layer(kind, seed, Mode::DryRun);
         }
     });
+}
+
+/// Returns the exception of a layer that may respond without its inner service.
+fn waits_in_call(layer: &'static str) -> Exception {
+    Exception {
+        layer,
+        reason: "it waits for its inner service in `call`, where an outer layer sees the wait",
+        applies: |seed| Neighbours::of(seed).has_layer_around_backpressure(),
+    }
 }
 
 fn assert_equals_no_layer(kind: &LayerKind, seed: u64, mode: Mode) {

@@ -141,18 +141,17 @@ impl Neighbours {
             2 => Retry,
             _ => Backpressure,
         };
-        // A layer that may respond without its inner service waits for that service in `call`, also
-        // while it is off. An outer layer would see that wait, so backpressure has none.
-        let outer = if inner == Backpressure {
-            None
-        } else {
-            Stream::Neighbours.of(seed).pick([None, Timeout, Retry])
-        };
+        let outer = Stream::Neighbours.of(seed).pick([None, Timeout, Retry]);
         Self { inner, outer }
     }
 
     pub(crate) fn has_backpressure(&self) -> bool {
         self.inner == Neighbour::Backpressure
+    }
+
+    /// Returns true if an outer layer could see where a call waits for the inner service.
+    pub(crate) fn has_layer_around_backpressure(&self) -> bool {
+        self.has_backpressure() && self.outer != Neighbour::None
     }
 
     /// Puts `layer` between the neighbours, around `service`.
