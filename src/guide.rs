@@ -399,9 +399,7 @@ pub mod caching {}
     doc = "[consumers.md]: crate::guide::consumers",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[examples/README.md]: crate::guide::elsewhere#examples-readme-md",
-    doc = "[first-steps.md]: crate::guide::first_steps",
     doc = "[frameworks.md]: crate::guide::frameworks",
-    doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
     doc = "[operations.md#from-a-symptom-to-its-cause]: crate::guide::operations#from-a-symptom-to-its-cause",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
@@ -771,6 +769,7 @@ pub mod features {}
     doc = "[tracing.md#when-to-use-it]: crate::guide::tracing#when-to-use-it",
     doc = "[tracing.md#with-tonic]: crate::guide::tracing#with-tonic",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
+    doc = "[upgrading.md#from-0120]: crate::guide::upgrading#from-0120",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/first-steps.md"))]
@@ -914,6 +913,7 @@ pub mod grpc {}
     doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
+    doc = "[upgrading.md#from-0120]: crate::guide::upgrading#from-0120",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/idempotency.md"))]
@@ -1252,6 +1252,7 @@ pub mod sdks {}
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[upgrading.md]: crate::guide::upgrading",
     doc = "[upgrading.md#from-0119]: crate::guide::upgrading#from-0119",
+    doc = "[upgrading.md#from-0120]: crate::guide::upgrading#from-0120",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../SECURITY.md"))]
@@ -1467,7 +1468,6 @@ pub mod troubleshooting {}
     doc = "[consumers.md#a-rabbitmq-consumer]: crate::guide::consumers#a-rabbitmq-consumer",
     doc = "[consumers.md#an-existing-queue]: crate::guide::consumers#an-existing-queue",
     doc = "[consumers.md#the-rules]: crate::guide::consumers#the-rules",
-    doc = "[coordination.md]: crate::guide::coordination",
     doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
     doc = "[coordination.md#how-it-works]: crate::guide::coordination#how-it-works",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",

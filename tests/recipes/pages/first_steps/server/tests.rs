@@ -1,5 +1,5 @@
 use axum::extract::{OriginalUri, Request};
-use axum::{Router, body::Body, routing::post};
+use axum::{Extension, Router, body::Body, routing::post};
 use http::{StatusCode, Uri};
 use mainstay::http::route;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
@@ -10,7 +10,7 @@ use tracing::subscriber::DefaultGuard;
 
 use super::{User, app, main, order, scope};
 use crate::first_steps::{log::Log, shut_down};
-use crate::handlers::{send, status_of_drained_upload};
+use crate::handlers::{send, status_and_text, status_of_drained_upload};
 use crate::ms;
 
 const PROGRAM: &str = include_str!(concat!(env!("OUT_DIR"), "/first-steps-the-server.rs"));
@@ -88,6 +88,51 @@ fn each_user_has_its_own_scope() {
         scope(&request.body(Body::empty()).unwrap()).unwrap()
     };
     assert_ne!(scope_of("acme"), scope_of("other"));
+}
+
+/// The step for the scope in "From 0.1.20" of `docs/upgrading.md`.
+#[tokio::test(start_paused = true)]
+async fn company_in_the_scope_ends_the_leak_and_runs_once_more() {
+    #[derive(Clone)]
+    struct Company(u32);
+
+    fn with_company(request: &Request) -> Option<String> {
+        let Company(company) = request.extensions().get()?;
+        let User(user) = request.extensions().get()?;
+        let OriginalUri(uri) = request.extensions().get()?;
+        Some(format!("{} {company} {user}", uri.path()))
+    }
+    let line = r#"`format!("{} {company} {user}", uri.path())`"#;
+    assert!(include_str!("../../../../../docs/upgrading.md").contains(line));
+
+    let (log, _default) = log();
+    let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
+    let deploy = |scope: fn(&Request) -> Option<String>| {
+        let keys = IdempotencyLayer::http("shop", IdempotencyConfig::at_most_once(), store.clone());
+        let handler = async |Extension(Company(company)), item: String| {
+            order(item).await;
+            format!("for {company}")
+        };
+        let keys = route(keys.unwrap().scope(scope));
+        Router::new().route("/orders", post(handler).route_layer(keys))
+    };
+    let (before, after) = (deploy(scope), deploy(with_company));
+    for (app, company, expected, orders) in [
+        (&before, 1, "for 1", 1),
+        (&before, 2, "for 1", 1), // the leak
+        (&after, 2, "for 2", 2),
+        (&after, 1, "for 1", 3), // a duplicate of a request from before the change
+        (&after, 1, "for 1", 3),
+        (&after, 2, "for 2", 3),
+    ] {
+        let request = Request::post("/orders")
+            .header("idempotency-key", "order-7")
+            .extension(Company(company))
+            .extension(User("admin".into()));
+        let response = send(app, request.body(Body::from("tea")).unwrap()).await;
+        let (_, text) = status_and_text(response).await;
+        assert_eq!((text.as_str(), log.count(EFFECT)), (expected, orders));
+    }
 }
 
 #[tokio::test(start_paused = true)]
