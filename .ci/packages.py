@@ -29,25 +29,32 @@ URL = "https://example.com/owner/mainstay"
 PAGES = ["README.md", "docs/first-steps.md"]
 # Each of these sections adds its first program.
 SECTIONS = [
-    ("docs/grpc.md", "A service and a client"),
     ("docs/any-service.md", "A function with a key"),
     ("docs/servers.md", "All six layers"),
     ("docs/testing.md", "A leader lock"),
 ]
 # The Rust blocks of these pages and sections, in their order.
-FIRST_PROGRAMS = ["client", "axum_route", "layers", "function", "server"]
-OTHER_PROGRAMS = [
+PROGRAMS = [
+    "client",
+    "axum_route",
+    "tonic_service",
+    "quorum",
+    "layers",
+    "function",
+    "server",
     "existing_app",
     "trace_id",
     "keys_server",
     "keys_client",
     "careful_client",
     "leader",
-    "tonic_service",
     "messages",
     "six_layers",
     "lost_lock",
 ]
+# These need only the README's first Cargo lines.
+FIRST_PROGRAMS = ["client", "axum_route", "layers", "function", "server"]
+OTHER_PROGRAMS = [name for name in PROGRAMS if name not in FIRST_PROGRAMS]
 # The bodies of `main` for the blocks that have none.
 MAINS = {
     "axum_route": "let _ = app().unwrap();",
@@ -122,7 +129,7 @@ def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> No
     write_package(folder, next(code for language, code in blocks if language == "toml"), unpacked)
     shutil.copy(ROOT / "Cargo.lock", folder)
     programs = [code for language, code in blocks if language.startswith("rust")]
-    for name, code in zip(FIRST_PROGRAMS + OTHER_PROGRAMS, programs, strict=True):
+    for name, code in zip(PROGRAMS, programs, strict=True):
         main = "" if "fn main" in code else f"#[tokio::main]\nasync fn main() {{ {MAINS[name]} }}\n"
         (folder / f"src/bin/{name}.rs").write_text(code + main, encoding="utf-8")
     cargo(folder, "build", *(f"--bin={name}" for name in FIRST_PROGRAMS))
@@ -146,6 +153,7 @@ def run_with_features(folder: Path, text: str) -> None:
     cargo(folder, "add", "tracing-subscriber@0.3", "--features=env-filter")
     cargo(folder, "build", *(f"--bin={name}" for name in OTHER_PROGRAMS), *features)
     output_of("tonic_service")
+    assert output_of("quorum") == "leading with the fencing token 1\n"
     output_of("existing_app")
     output_of("trace_id")
     assert output_of("messages") == "booked 4200\n" * 2

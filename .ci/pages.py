@@ -34,6 +34,8 @@ SHORT = "timeout retry breaker bulkhead idempotency trace six_layers quorum"
 EXAMPLES = [f"examples/{name}.rs" for name in SHORT.split()]
 FIRST_STEPS = "docs/first-steps.md"
 SECTIONS = [
+    "README.md#A tonic server and client",
+    "README.md#A leader lock",
     "README.md#Compose the layers",
     f"{FIRST_STEPS}#An async function",
     f"{FIRST_STEPS}#Trace context",

@@ -659,6 +659,7 @@ pub mod errors {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[README.md#compose-the-layers]: crate#compose-the-layers",
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[caching.md]: crate::guide::caching",
     doc = "[coordination.md]: crate::guide::coordination",
@@ -720,7 +721,7 @@ pub mod features {}
     doc = "[docs/README.md#companion-crates]: crate::guide#companion-crates",
     doc = "[errors.md#how-do-i]: crate::guide::errors#how-do-i",
     doc = "[grpc.md]: crate::guide::grpc",
-    doc = "[grpc.md#a-service-and-a-client]: crate::guide::grpc#a-service-and-a-client",
+    doc = "[grpc.md#single-layers]: crate::guide::grpc#single-layers",
     doc = "[grpc.md#users-roles-and-idempotency-keys]: crate::guide::grpc#users-roles-and-idempotency-keys",
     doc = "[idempotency.md#a-check-of-roles]: crate::guide::idempotency#a-check-of-roles",
     doc = "[idempotency.md#a-handler-that-calls-another-service]: crate::guide::idempotency#a-handler-that-calls-another-service",

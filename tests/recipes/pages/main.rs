@@ -92,6 +92,7 @@ mod second_service {
 mod first_steps;
 mod handlers;
 mod migrating;
+mod readme;
 mod servers;
 mod short;
 mod stalled_channel;

@@ -33,8 +33,11 @@ pub(super) type Wrap = fn(Channel) -> Result<Client, BoxError>;
 const CHECK: &str = "/grpc.health.v1.Health/Check";
 const LIMIT: Duration = Duration::from_secs(2);
 
-mod service_and_client {
-    include!(concat!(env!("OUT_DIR"), "/grpc-a-service-and-a-client.rs"));
+mod readme {
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/readme-a-tonic-server-and-client.rs"
+    ));
 
     pub(super) const WRAP: super::Wrap = |channel| {
         _ = server;
@@ -61,7 +64,7 @@ fn retry() -> RetryLayer<ByCode, IdempotentMethods, RequestContext> {
 }
 
 pub(super) const OF_THE_GUIDE: &[(&str, Wrap)] = &[
-    ("grpc.md, a service and a client", service_and_client::WRAP),
+    ("README.md", readme::WRAP),
     ("grpc.md, your own codes", own_codes::WRAP),
     ("the default stack", |channel| {
         let stack = Stack::tonic_client("stock", reads());
