@@ -444,7 +444,7 @@ pub mod changelog {}
     doc = "[databases.md]: crate::guide::databases",
     doc = "[degradation.md]: crate::guide::degradation",
     doc = "[errors.md]: crate::guide::errors",
-    doc = "[errors.md#how-do-i]: crate::guide::errors#how-do-i",
+    doc = "[errors.md#return-an-error]: crate::guide::errors#return-an-error",
     doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
     doc = "[grpc.md]: crate::guide::grpc",
     doc = "[limits.md]: crate::guide::limits",
@@ -719,7 +719,7 @@ pub mod features {}
     doc = "[databases.md]: crate::guide::databases",
     doc = "[docs/README.md]: crate::guide",
     doc = "[docs/README.md#companion-crates]: crate::guide#companion-crates",
-    doc = "[errors.md#how-do-i]: crate::guide::errors#how-do-i",
+    doc = "[errors.md#return-an-error]: crate::guide::errors#return-an-error",
     doc = "[grpc.md]: crate::guide::grpc",
     doc = "[grpc.md#single-layers]: crate::guide::grpc#single-layers",
     doc = "[grpc.md#users-roles-and-idempotency-keys]: crate::guide::grpc#users-roles-and-idempotency-keys",
@@ -1347,11 +1347,6 @@ pub mod status {}
     doc = "[mainstay::coordination::LocalNode]: crate::coordination::LocalNode",
     cfg_attr(
         not(feature = "coordination"),
-        doc = "[mainstay::coordination::LocalNode::quorum]: crate::guide::features"
-    ),
-    doc = "[mainstay::coordination::LocalNode::quorum]: crate::coordination::LocalNode::quorum",
-    cfg_attr(
-        not(feature = "coordination"),
         doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::guide::features"
     ),
     doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::coordination::QuorumLease#a-test-that-takes-the-majority-down",
@@ -1470,8 +1465,8 @@ pub mod troubleshooting {}
     doc = "[consumers.md#an-existing-queue]: crate::guide::consumers#an-existing-queue",
     doc = "[consumers.md#the-rules]: crate::guide::consumers#the-rules",
     doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
+    doc = "[coordination.md#how-do-i]: crate::guide::coordination#how-do-i",
     doc = "[coordination.md#how-it-works]: crate::guide::coordination#how-it-works",
-    doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
     doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[databases.md#the-rules]: crate::guide::databases#the-rules",

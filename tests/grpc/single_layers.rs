@@ -143,7 +143,7 @@ async fn interceptor_wraps_a_server_stack() {
     assert_authenticates_and_times_out(serve(Routes::new(service))).await;
 }
 
-/// The first paragraph of "Users, roles and idempotency keys", in `docs/grpc.md`.
+/// The place of the interceptor in "Interceptors and other layers" of `docs/grpc.md`.
 #[tokio::test(start_paused = true)]
 async fn replay_needs_a_token_and_a_new_token_runs() {
     let line = "InterceptedService::new(stack.named_layer(service), authenticate)";
