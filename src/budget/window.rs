@@ -6,9 +6,9 @@
 //! window.
 //!
 //! # Invariants
-//! - W1: in any period as long as the window, no more extra attempts are allowed than `ratio` of
-//!   the calls that entered in it, or `floor` for each of its seconds if that is more; plus those
-//!   from the reserve.
+//! - W1: the window that ends at an allowed extra attempt has no more of them than `ratio` of the
+//!   calls that entered in it, or `floor` for each of its seconds if that is more; plus those from
+//!   the reserve.
 //! - W2: the sums equal the sums over the slots.
 //! - W3: no operation takes longer after a long idle time.
 

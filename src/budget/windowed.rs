@@ -16,9 +16,12 @@ use super::{Budget, Receipt};
 /// there are few calls.
 ///
 /// # Guarantee
-/// In any period as long as the window, it allows at most `ratio` of the calls that entered in that
-/// period, or `floor` for each of its seconds if that is more. This holds for any number of
-/// threads: each decision is made and recorded under one lock.
+/// The guarantee holds for the window that ends at each extra attempt. In that window, the budget
+/// allows at most `ratio` of the calls that entered in it, or `floor` for each of its seconds if
+/// that is more. This holds for any number of threads: each decision is made and recorded under one
+/// lock.
+///
+/// Another period of that length can have more, if it begins between a burst and its retries.
 ///
 /// In addition, it has a reserve for short disturbances: a script whose first calls fail, or a
 /// burst that hits a rate limit. The reserve refills at `floor` retries a second.

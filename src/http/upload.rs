@@ -1,4 +1,4 @@
-//! A timeout that does not end uploads that make progress.
+//! A timeout that limits the pauses of an upload, instead of its whole time.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::timeout::{
 use super::RequestContext;
 
 impl<L, X> TimeoutLayer<L, X> {
-    /// Does not end an upload that makes progress.
+    /// Limits the pauses of an upload above 16 KiB, instead of its whole time.
     ///
     /// | Phase of the call | Limit |
     /// |---|---|
@@ -94,7 +94,7 @@ impl<S, L: Clone, X: Clone> Layer<S> for UploadTimeoutLayer<L, X> {
     }
 }
 
-/// Ends calls that take too long, except uploads that make progress. Created by
+/// Ends calls that take too long, and limits only the pauses of an upload above 16 KiB. Created by
 /// [`UploadTimeoutLayer`].
 #[derive(Clone, Debug)]
 pub struct UploadTimeout<S, L = Fixed, X = RequestContext> /* needs S::Error: StackError (add error::layer() innermost) */
