@@ -359,6 +359,11 @@ pub mod breaker {}
     doc = "[mainstay::bulkhead#adaptive-limit]: crate::bulkhead#adaptive-limit",
     cfg_attr(
         not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead::BulkheadConfig::queue]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead::BulkheadConfig::queue]: crate::bulkhead::BulkheadConfig::queue",
+    cfg_attr(
+        not(feature = "bulkhead"),
         doc = "[mainstay::bulkhead::BulkheadLayer#what-you-will-see]: crate::guide::features"
     ),
     doc = "[mainstay::bulkhead::BulkheadLayer#what-you-will-see]: crate::bulkhead::BulkheadLayer#what-you-will-see",
@@ -804,6 +809,11 @@ pub mod frameworks {}
         doc = "[mainstay::breaker#idempotency-keys]: crate::guide::features"
     ),
     doc = "[mainstay::breaker#idempotency-keys]: crate::breaker#idempotency-keys",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead::BulkheadConfig::queue]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead::BulkheadConfig::queue]: crate::bulkhead::BulkheadConfig::queue",
     cfg_attr(
         not(feature = "grpc"),
         doc = "[mainstay::grpc::ByCode]: crate::guide::features"

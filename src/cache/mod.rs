@@ -81,6 +81,9 @@
 //! a 429 or a 403 with `Retry-After`. Any other 4xx is a valid response, and drops the stored
 //! response. gRPC calls bypass the cache, as all POSTs do.
 //!
+//! If the response to a DELETE is lost and its retry gets a 404, the deleted item stays in the
+//! cache. So call `invalidate(&url)` after such a 404 too.
+//!
 //! # Users
 //! The cache does not compare request ids, deadlines, the priority, `Cache-Control`, or
 //! the trace headers of W3C, B3, Jaeger, Datadog, Sentry, New Relic and other common tracers.
