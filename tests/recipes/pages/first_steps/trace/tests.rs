@@ -6,7 +6,7 @@ use tracing::Instrument as _;
 
 use super::traced;
 use crate::first_steps::log::Log;
-use crate::handlers::{request, routes, send};
+use crate::handlers::{request, routes, send, status_of_drained_upload};
 
 pub(super) const ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
@@ -44,6 +44,12 @@ async fn warning_has_the_id_only_with_the_middleware() {
         send_traced(&app, "/").await;
         assert_eq!(has_id(&log, "sold out"), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unread_upload_is_drained() {
+    let app = traced(routes()).unwrap();
+    assert_eq!(status_of_drained_upload(&app, "/ok").await, 405);
 }
 
 #[tokio::test(start_paused = true)]
