@@ -400,6 +400,7 @@ pub mod caching {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[benchmarks.md]: crate::guide::benchmarks",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[consumers.md]: crate::guide::consumers",
     doc = "[databases.md]: crate::guide::databases",
@@ -431,6 +432,7 @@ pub mod caching {}
     doc = "[upgrading.md#from-0118]: crate::guide::upgrading#from-0118",
     doc = "[upgrading.md#from-0119]: crate::guide::upgrading#from-0119",
     doc = "[upgrading.md#from-0120]: crate::guide::upgrading#from-0120",
+    doc = "[upgrading.md#from-0121]: crate::guide::upgrading#from-0121",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
@@ -1053,6 +1055,7 @@ pub mod migrating {}
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[clients.md#several-services]: crate::guide::clients#several-services",
+    doc = "[coordination.md#how-do-i]: crate::guide::coordination#how-do-i",
     doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
     doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
@@ -1266,6 +1269,7 @@ pub mod sdks {}
     doc = "[upgrading.md]: crate::guide::upgrading",
     doc = "[upgrading.md#from-0119]: crate::guide::upgrading#from-0119",
     doc = "[upgrading.md#from-0120]: crate::guide::upgrading#from-0120",
+    doc = "[upgrading.md#from-0121]: crate::guide::upgrading#from-0121",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../SECURITY.md"))]
@@ -1529,6 +1533,11 @@ pub mod troubleshooting {}
     doc = "[layers.md]: crate::guide::layers",
     doc = "[limits.md#a-quota]: crate::guide::limits#a-quota",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
+    cfg_attr(
+        not(feature = "cache"),
+        doc = "[mainstay::cache#users]: crate::guide::features"
+    ),
+    doc = "[mainstay::cache#users]: crate::cache#users",
     cfg_attr(
         not(feature = "chaos"),
         doc = "[mainstay::chaos]: crate::guide::features"

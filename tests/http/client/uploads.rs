@@ -1,4 +1,4 @@
-//! A timeout that does not end uploads that make progress.
+//! A timeout that limits the pauses of an upload.
 
 use std::future::pending;
 use std::time::Duration;
