@@ -1,5 +1,6 @@
 //! The outbox delivers each committed message, in the order of its key, and no other message.
 
+mod backlog;
 mod committed;
 mod cost;
 mod crashes;
