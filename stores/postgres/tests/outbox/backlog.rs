@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use mainstay_postgres::outbox::Outbox;
+use mainstay_postgres::outbox::{Message, Outbox};
 use mainstay_postgres::{Database, Tables};
 
 use super::{Fixture, Received, eventually, quick};
@@ -15,6 +15,40 @@ async fn execute(fixture: &Fixture, sql: &str) {
     let sql = format!("SET LOCAL search_path = {}; {sql}", fixture.schema);
     let client = fixture.pool.get().await.unwrap();
     client.batch_execute(&sql).await.unwrap();
+}
+
+/// A relay that doubled its pause after each 1,000 arrivals would need minutes.
+#[tokio::test]
+async fn arrivals_of_a_blocked_key_do_not_delay_other_keys() {
+    // The key is stopped, in backoff, or claimed by another relay.
+    for (due, lost, has_own_message) in [
+        ("'infinity'", 0, false),
+        ("now() + interval '1 hour'", 0, false),
+        ("now() + interval '1 hour'", 1, true),
+    ] {
+        let fixture = Fixture::new().await;
+        let received = Received::default();
+        let config = quick().lease(HOUR).poll_interval(HOUR);
+        let _relay = received.accepting(&fixture.outbox, config);
+        let mut client = fixture.pool.get().await.unwrap();
+        let transaction = client.transaction().await.unwrap();
+        // After it has claimed the messages of its own process, a relay expects no others.
+        if has_own_message {
+            let own = Message::new("t", "own");
+            fixture.outbox.stage(&transaction, own).await.unwrap();
+        }
+        let backlog = format!(
+            "SET LOCAL search_path = {};
+            INSERT INTO outbox_queues (key, due, lost) VALUES ('blocked', {due}, {lost});
+            INSERT INTO outbox_arrivals (key) SELECT 'blocked' FROM generate_series(1, 15000);
+            SELECT stage(NULL, 't', 'other', 'last')",
+            fixture.schema
+        );
+        transaction.batch_execute(&backlog).await.unwrap();
+        transaction.commit().await.unwrap();
+        let payloads = received.wait_for(1 + usize::from(has_own_message)).await;
+        assert_eq!(payloads.last().unwrap(), "last");
+    }
 }
 
 #[tokio::test]
