@@ -1,10 +1,12 @@
-//! A relay with thousands of arrivals.
+//! A relay with thousands of arrivals or results.
 
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_postgres::outbox::{Message, Outbox};
 use mainstay_postgres::{Database, Tables};
+use tokio::sync::Barrier;
 
 use super::{Fixture, Received, eventually, quick};
 
@@ -89,5 +91,49 @@ async fn claim_reads_few_arrivals_whatever_the_statistics_are() {
         eventually(async || read().await >= 1000).await;
         let read = read().await;
         assert!(read < BACKLOG / 2, "{count} of {name}: {read} rows");
+    }
+}
+
+/// Fails each update of over 1,024 messages, as a statement timeout would. It also fails every
+/// third update, so a relay gets stuck if it starts again from its first result.
+const LIMIT_UPDATES: &str = "
+CREATE SEQUENCE updates;
+CREATE FUNCTION limit_updates() RETURNS trigger LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+BEGIN
+    IF nextval('updates') % 3 = 0 OR (SELECT count(*) FROM changed) > 1024 THEN
+        RAISE 'too slow';
+    END IF;
+    RETURN NULL;
+END $$;
+CREATE TRIGGER limit_updates AFTER UPDATE ON outbox_messages REFERENCING NEW TABLE AS changed
+    EXECUTE FUNCTION limit_updates()";
+
+#[tokio::test]
+async fn thousands_of_simultaneous_results_are_all_recorded() {
+    // The number of deliveries, and the number of them that fail.
+    for (count, failures) in [(1025, 1025), (2100, 0), (2100, 1100)] {
+        let fixture = Fixture::new().await;
+        let stage = format!(
+            "SELECT stage(NULL, (n <= {failures})::text, NULL, '')
+            FROM generate_series(1, {count}) n; {LIMIT_UPDATES}"
+        );
+        execute(&fixture, &stage).await;
+        let config = quick().lease(HOUR).base_delay(HOUR).max_delay(HOUR);
+        let config = config.concurrency(NonZeroUsize::new(count).unwrap());
+        let received = Received::default();
+        let all_running = Arc::new(Barrier::new(count));
+        let _relay = received.relay(&fixture.outbox, config, move |delivery| {
+            let all_running = Arc::clone(&all_running);
+            async move {
+                all_running.wait().await;
+                let fails = delivery.message().topic() == "true";
+                if fails { Err("reset".into()) } else { Ok(()) }
+            }
+        });
+        let unrecorded = "state = 0 AND attempts = 0";
+        eventually(async || fixture.count("messages", unrecorded).await == 0).await;
+        assert_eq!(fixture.count("messages", "attempts = 1").await, failures);
+        assert_eq!(fixture.count("queues", "lost = 0").await, failures);
+        assert_eq!(received.payloads().len(), count);
     }
 }
