@@ -1,6 +1,7 @@
 //! The outbox delivers each committed message, in the order of its key, and no other message.
 
 mod backlog;
+mod backoff;
 mod committed;
 mod cost;
 mod crashes;

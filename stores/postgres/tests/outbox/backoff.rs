@@ -1,0 +1,94 @@
+//! The backoff of a message, beside slow deliveries and after an outage.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use mainstay_postgres::outbox::{Message, RelayConfig};
+use tokio::sync::watch;
+
+use super::{Fixture, Received, eventually, quick};
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Settings under which every retry is an early one, because no backoff expires.
+fn endless_backoff() -> RelayConfig {
+    quick().lease(HOUR).base_delay(HOUR).max_delay(HOUR)
+}
+
+/// Stages messages that have already failed `attempts` times.
+async fn commit_failed(fixture: &Fixture, topics: &[&str], attempts: u32) {
+    let schema = &fixture.schema;
+    let stage = format!(
+        "SELECT {schema}.stage(NULL, topic, NULL, '') FROM unnest(ARRAY['{}']) topic;
+        UPDATE {schema}.outbox_messages SET attempts = {attempts} WHERE topic IN ('{0}')",
+        topics.join("', '")
+    );
+    let client = fixture.pool.get().await.unwrap();
+    client.batch_execute(&stage).await.unwrap();
+}
+
+/// The failures overlap, so one of them is running whenever the backoff of another ends.
+#[tokio::test]
+async fn slow_failures_get_at_most_two_early_attempts() {
+    // The number of bad messages, and the number of deliveries that one failure outlasts.
+    for (count, length) in [(2, 3), (8, 3), (5, 4)] {
+        let fixture = Fixture::new().await;
+        let topics = ["fails first", "fails later"].repeat(count);
+        commit_failed(&fixture, &topics[..count], 5).await;
+        let delivered = watch::Sender::new(0);
+        let (received, counter) = (Received::default(), delivered.clone());
+        let _relay = received.relay(&fixture.outbox, endless_backoff(), move |delivery| {
+            let mut delivered = counter.subscribe();
+            let end = match (delivery.message().topic(), delivery.attempt()) {
+                ("good", _) => None,
+                ("fails first", 6) => Some(0),
+                ("fails later", 6) => Some(2),
+                _ => Some(*delivered.borrow() + length),
+            };
+            async move {
+                let Some(end) = end else { return Ok(()) };
+                delivered.wait_for(|count| *count >= end).await?;
+                Err("gateway timeout".into())
+            }
+        });
+        eventually(async || fixture.count("messages", "attempts = 6").await > 0).await;
+
+        for count in 1..=24 {
+            fixture.commit([Message::new("good", "")]).await;
+            eventually(async || fixture.count("messages", "state = 1").await == count).await;
+            delivered.send_replace(count);
+        }
+        let too_many = fixture.count("messages", "attempts > 8").await;
+        assert_eq!(too_many, 0, "{count} messages, length {length}");
+    }
+}
+
+#[tokio::test]
+async fn backoff_starts_again_after_an_outage() {
+    for (attempts, failures) in [(20, 1), (20, 3), (1000, 2)] {
+        let fixture = Fixture::new().await;
+        commit_failed(&fixture, &["good", "good", "flaky"], attempts).await;
+        let calls = Arc::new(AtomicU32::new(0));
+        // After 20 attempts, the backoff has reached its longest.
+        let config = quick().lease(HOUR).max_delay(HOUR);
+        let _relay = Received::default().relay(&fixture.outbox, config, move |delivery| {
+            let is_down = (attempts..=attempts + 2).contains(&delivery.attempt());
+            let is_flaky = delivery.message().topic() == "flaky";
+            let fails = is_down || is_flaky && calls.fetch_add(1, Relaxed) < failures;
+            std::future::ready(if fails { Err("busy".into()) } else { Ok(()) })
+        });
+        let have_failed = async |times: u32| {
+            let condition = format!("attempts = {}", attempts + times);
+            fixture.count("messages", &condition).await == 3
+        };
+        eventually(async || have_failed(1).await).await;
+        let expire = format!("UPDATE {}.outbox_queues SET due = now()", fixture.schema);
+        let client = fixture.pool.get().await.unwrap();
+        client.batch_execute(&expire).await.unwrap();
+        eventually(async || have_failed(2).await).await;
+
+        fixture.commit([Message::new("good", "")]).await;
+        eventually(async || fixture.count("messages", "state = 1").await == 4).await;
+    }
+}
