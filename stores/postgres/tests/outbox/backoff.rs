@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use mainstay_postgres::outbox::{Message, RelayConfig};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
-use super::{Fixture, Received, eventually, quick};
+use super::{Fixture, Received, a_while, eventually, quick};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -91,4 +91,39 @@ async fn backoff_starts_again_after_an_outage() {
         fixture.commit([Message::new("good", "")]).await;
         eventually(async || fixture.count("messages", "state = 1").await == 4).await;
     }
+}
+
+#[tokio::test]
+async fn deliveries_from_before_a_failure_keep_its_backoff() {
+    const SLOW: u8 = 6;
+    let fixture = Fixture::new().await;
+    let (received, gate) = (Received::default(), Arc::new(Semaphore::new(0)));
+    let opened = Arc::clone(&gate);
+    let _relay = received.relay(&fixture.outbox, endless_backoff(), move |delivery| {
+        let opened = Arc::clone(&opened);
+        async move {
+            match delivery.message().topic() {
+                "bad" => return Err("invalid".into()),
+                "slow" => opened.acquire().await?.forget(),
+                _ => {}
+            }
+            Ok(())
+        }
+    });
+    let slow = (0..SLOW).map(|_| Message::new("slow", ""));
+    fixture.commit(slow).await;
+    received.wait_for(SLOW.into()).await;
+    commit_failed(&fixture, &["bad"], 5).await;
+    eventually(async || fixture.count("messages", "attempts = 6").await == 1).await;
+
+    for count in 1..=i64::from(SLOW) {
+        gate.add_permits(1);
+        eventually(async || fixture.count("messages", "state = 1").await == count).await;
+    }
+    a_while().await;
+    assert_eq!(fixture.count("messages", "attempts = 6").await, 1);
+
+    // A delivery that begins after the failure can be the end of an outage.
+    fixture.commit([Message::new("quick", "")]).await;
+    eventually(async || fixture.count("messages", "attempts = 7").await == 1).await;
 }
