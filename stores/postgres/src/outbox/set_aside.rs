@@ -77,6 +77,8 @@ impl<P: Driver> Outbox<P> {
     /// Delivers messages that were set aside, with new attempts. Messages of their key that waited
     /// for them follow. Returns the number of messages that were found.
     ///
+    /// Like [`delete`](Self::delete), it can unblock a key that another message has stopped.
+    ///
     /// # Errors
     /// Returns an error if the database does not respond in time.
     pub async fn retry(&self, ids: &[impl AsRef<str>]) -> Result<u64, Error> {
@@ -95,6 +97,10 @@ impl<P: Driver> Outbox<P> {
 
     /// Deletes messages that were set aside. Messages of their key that waited for them are
     /// delivered. Returns the number of messages that were found.
+    ///
+    /// After a change of [`Poisoned`](super::Poisoned) from `SkipMessage` to `StopKey`, a key can
+    /// have an old skipped message, and a newer one that stops it. Deleting the old message also
+    /// unblocks that key, so retry or delete the newer one first.
     ///
     /// # Errors
     /// Returns an error if the database does not respond in time.
