@@ -17,7 +17,7 @@ use mainstay::{ConfigError, Name};
 
 use crate::error::is;
 use crate::record::{Record, offset_value, parse_offset, token};
-use crate::requests::Requests;
+use crate::requests::{Requests, reconnecting};
 use crate::{Error, EtcdConfig};
 
 #[derive(Clone, Debug)]
@@ -120,12 +120,15 @@ impl Lock {
 
     /// Renews the lease, and returns true if the lock still belongs to this term.
     pub(crate) async fn keep(&self, lease: i64, token: FencingToken) -> Result<bool, Error> {
-        let send = |mut client: Client| {
+        let send = |client: Client| {
             let key = Arc::clone(&self.key);
             async move {
-                let kept = client.lease_keep_alive(lease).await;
+                // Hedging alone is too slow: with one of three members down, 5 of 9 pairs fail.
+                let kept = reconnecting(|| async { client.clone().lease_keep_alive(lease).await });
+                let kept = kept.await;
                 // The key decides, because an operator may have deleted it.
-                let found = client.get(&*key, None).await?;
+                let found = reconnecting(|| async { client.clone().get(&*key, None).await });
+                let found = found.await?;
                 let term = found.kvs().first().and_then(|key| Holder::new(key).term);
                 if term.is_none_or(|(found, _)| found != token) {
                     return Ok(false);

@@ -1,4 +1,4 @@
-//! Fenced writes of a client that lists a member which is down.
+//! Fenced writes and renewals of a client that lists a member which is down.
 //!
 //! The members are addresses of one server, because a real cluster can lose its leader on a busy
 //! machine. The step `store-recovery` stops a member of a real cluster.
@@ -12,10 +12,11 @@ use etcd_client::{Client, Txn, TxnOp};
 use mainstay::coordination::{FencingToken, LeaseStore as _, TimingConfig};
 use mainstay_etcd::{EtcdConfig, EtcdLease, Fence, FenceError};
 use mainstay_store_tests::{Distance, Proxy, Route, free_port};
+use tokio::time::timeout;
 
 use support::{Member, connect, eventually, start};
 
-const WRITES: i64 = 50;
+const REQUESTS: i64 = 50;
 
 /// A term that outlasts its test.
 struct Leader {
@@ -28,7 +29,6 @@ struct Leader {
 impl Leader {
     /// Begins a term. Its fenced writes use only `endpoints`.
     async fn new(etcd: &Member, name: &'static str, endpoints: &[String]) -> Self {
-        let config = || EtcdConfig::from(TimingConfig::default().ttl(Duration::from_secs(600)));
         let direct = connect([etcd.address()]).await;
         let mut lease = EtcdLease::new(name, direct.clone(), config()).unwrap();
         let client = Box::pin(Client::connect(endpoints, None)).await.unwrap();
@@ -63,11 +63,15 @@ impl Leader {
     }
 
     async fn assert_each_write_applies_once(&self, key: &str) {
-        for _ in 0..WRITES {
+        for _ in 0..REQUESTS {
             self.write(key).await.expect(key);
         }
-        assert_eq!(self.applied(key).await, WRITES, "{key}");
+        assert_eq!(self.applied(key).await, REQUESTS, "{key}");
     }
+}
+
+fn config() -> EtcdConfig {
+    TimingConfig::default().ttl(Duration::from_secs(600)).into()
 }
 
 fn refusing_endpoint() -> String {
@@ -130,4 +134,19 @@ async fn write_returns_the_cause_if_all_members_are_down() {
     let cause = error.source().and_then(|request| request.source());
     let is_named = cause.is_some_and(|cause| cause.to_string().contains("tcp connect error"));
     assert!(is_named, "{error:?}");
+}
+
+/// A hedged attempt would begin only after 30 s.
+#[tokio::test]
+async fn renewals_do_not_wait_after_a_member_that_is_down() {
+    let etcd = start().await;
+    let client = connect([etcd.address()]).await;
+    let mut lease = EtcdLease::new("a", client.clone(), config()).unwrap();
+    let token = lease.acquire(None).await.unwrap().token;
+    let down = format!("http://{}", refusing_endpoint());
+    client.add_endpoint(down).await.unwrap();
+    for _ in 0..REQUESTS {
+        let renewed = timeout(Duration::from_secs(20), lease.renew()).await;
+        assert_eq!(renewed.expect("no wait").unwrap().token, token);
+    }
 }
