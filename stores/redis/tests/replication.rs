@@ -1,5 +1,7 @@
 //! Writes that replicas confirm, failover to a replica, and a cluster.
 
+#[path = "replication/planned_failover.rs"]
+mod planned_failover;
 mod primary;
 mod support;
 
