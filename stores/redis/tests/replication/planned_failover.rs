@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use mainstay::coordination::{AcquireError, LeaseStore as _, TimingConfig};
 use mainstay::idempotency::{Claimed, Store as _};
+use mainstay::rate::{Meter, RateStore as _};
 use mainstay_redis::{Connection, RedisCluster, RedisConfig, RedisLease, RedisStore};
 use mainstay_store_tests::Engine;
 use redis::cluster::ClusterClient;
@@ -138,4 +139,49 @@ async fn followers_and_duplicates_find_the_new_primary() {
     eventually(async || leader.renew().await.is_ok()).await;
     leader.release().await;
     eventually(async || follower.acquire(None).await.is_ok()).await;
+}
+
+/// A replica of Valkey 9.1 rejects the write of a script as "a non local key". Redis returns that
+/// error only from a writable replica, and otherwise `READONLY`.
+#[tokio::test]
+async fn writes_find_the_new_primary_after_either_error() {
+    let run = async |read_only: &str| {
+        let cluster = Cluster::start().await;
+        let setting = format!("CONFIG SET replica-read-only {read_only}");
+        assert_eq!(tell(&cluster.nodes[0], &setting).await, "OK");
+        let keys = RedisStore::new(cluster.open().await, config(0));
+        let confirmed = RedisStore::new(cluster.open().await, config(1));
+        let plain = RedisStore::new(join(&cluster.client).await, config(0));
+        let limits = RedisStore::new(cluster.open().await, config(0));
+        let mut leader = lease("report", cluster.open().await, 0);
+        eventually(async || leader.acquire(None).await.is_ok()).await;
+        let mut is_served = async || {
+            let served = tokio::join!(
+                succeeds(async || keys.claim(&claim()).await.is_ok()),
+                succeeds(async || confirmed.claim(&claim()).await.is_ok()),
+                succeeds(async || plain.claim(&claim()).await.is_ok()),
+                succeeds(async || charges(&limits).await),
+                succeeds(async || leader.renew().await.is_ok()),
+            );
+            <[bool; 5]>::from(served)
+        };
+        assert_eq!(Box::pin(is_served()).await, [true; 5], "before");
+
+        cluster.fail_over().await;
+        assert_eq!(Box::pin(is_served()).await, [true; 5], "{setting}");
+    };
+    tokio::join!(Box::pin(run("yes")), Box::pin(run("no")));
+}
+
+async fn charges(store: &RedisStore<impl Connection>) -> bool {
+    let mut meters = [Meter {
+        id: 1,
+        unit: SECOND,
+        price: SECOND,
+        capacity: SECOND * 1000,
+        used: Duration::ZERO,
+        unreported: Duration::ZERO,
+    }];
+    let charged = store.charge("api", &mut meters, Duration::MAX).await;
+    charged.is_ok()
 }
