@@ -840,6 +840,7 @@ pub mod frameworks {}
         doc = "[mainstay::timeout#a-stalled-tonic-channel]: crate::guide::features"
     ),
     doc = "[mainstay::timeout#a-stalled-tonic-channel]: crate::timeout#a-stalled-tonic-channel",
+    doc = "[operations.md#metrics]: crate::guide::operations#metrics",
     doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[timeout.md#how-do-i]: crate::guide::timeout#how-do-i",
@@ -1067,7 +1068,6 @@ pub mod migrating {}
     doc = "[features.md#if-a-feature-is-missing]: crate::guide::features#if-a-feature-is-missing",
     doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
-    doc = "[grpc.md#single-layers]: crate::guide::grpc#single-layers",
     doc = "[idempotency.md#how-do-i]: crate::guide::idempotency#how-do-i",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",

@@ -1,5 +1,6 @@
 //! Tests the layers set up for gRPC, with handmade responses and with tonic, on a paused clock.
 
+mod alerts;
 mod bulkhead;
 mod cached_method;
 #[path = "../support/connection.rs"]
