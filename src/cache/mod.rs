@@ -122,6 +122,9 @@
 //! responses that it invalidates. In a full store, expired responses without a validator go first,
 //! and then the least recently used ones.
 //!
+//! A `shared` cache remembers for up to 1,024 written URLs that their responses were personal. If
+//! it has forgotten such a URL, the next calls of all users wait for one fetch.
+//!
 //! Each running fetch buffers up to `body_max`, which does not count toward `capacity`. With the
 //! defaults, that is up to 1,000 fetches of 1 MiB. Lower `fetches_max` or `body_max` to bound that.
 //! The cache's 128 KiB of tables and the bodies that callers still hold do not count either.

@@ -357,11 +357,10 @@ async fn get_with_a_boxed_body_bypasses_a_cache_with_a_scope() {
     assert_boxed_body_bypasses::<hyper::Error>().await;
 }
 
-/// Two users read `/inbox` at once. Returns the time that they need.
-async fn time_of_two_readers(web: &Web) -> Duration {
+/// Two users read `path` at once. Returns the time that they need.
+async fn time_of_two_readers(web: &Web, path: &str) -> Duration {
     let began = Instant::now();
-    join_all(["authorization: ann", "authorization: bob"].map(|user| web.get("/inbox", user)))
-        .await;
+    join_all(["authorization: ann", "authorization: bob"].map(|user| web.get(path, user))).await;
     began.elapsed()
 }
 
@@ -376,7 +375,11 @@ async fn users_of_a_personal_url_do_not_queue_after_a_write() {
         for _ in 0..2 {
             web.get("POST /inbox", "authorization: eve").await;
             let fetches = web.fetches();
-            assert_eq!(time_of_two_readers(&web).await, 10 * MS, "{lines}");
+            assert_eq!(
+                time_of_two_readers(&web, "/inbox").await,
+                10 * MS,
+                "{lines}"
+            );
             assert_eq!(web.fetches(), fetches + 2, "the write invalidates the URL");
         }
     }
@@ -387,7 +390,7 @@ async fn users_of_a_public_url_share_one_fetch_after_a_write() {
     let web = Web::new(shared(), "cache-control: public, max-age=60");
     web.get("/inbox", "authorization: ann").await;
     web.get("POST /inbox", "authorization: eve").await;
-    time_of_two_readers(&web).await;
+    time_of_two_readers(&web, "/inbox").await;
     assert_eq!(web.fetches(), 3);
 }
 
@@ -401,4 +404,21 @@ async fn written_personal_urls_evict_no_fresh_response() {
         web.get(&format!("DELETE /{page}"), "").await;
     }
     assert_eq!(web.get("/kept", "").await.status, CacheStatus::Hit);
+}
+
+/// Otherwise deleted pages would fill the whole capacity.
+#[tokio::test(start_paused = true)]
+async fn cache_forgets_most_of_many_written_personal_urls() {
+    let web = Web::new(shared(), "cache-control: no-store");
+    for page in 0..2500 {
+        web.get(&format!("/{page}"), "").await;
+        web.get(&format!("DELETE /{page}"), "").await;
+    }
+    assert_eq!(time_of_two_readers(&web, "/2499").await, 10 * MS);
+    let mut remembered = 0;
+    for page in 0..100 {
+        let time = time_of_two_readers(&web, &format!("/{page}")).await;
+        remembered += u32::from(time == 10 * MS);
+    }
+    assert!(remembered < 30, "{remembered}");
 }
