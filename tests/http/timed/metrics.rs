@@ -206,6 +206,14 @@ async fn body_dropped_after_all_its_data_counts_as_ok() {
     }
 }
 
+/// hyper never polls the body of a 204, or of the response to a HEAD.
+#[tokio::test(start_paused = true)]
+async fn unpolled_body_without_data_counts_as_ok() {
+    let (layer, metrics) = layer();
+    drop(call(&layer, || Declared::new(0, silent())).await);
+    assert_eq!(metrics.changes(), ["calls_total{ok} 1"]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn failure_after_all_data_is_not_counted_as_ok() {
     let (layer, metrics) = layer();
