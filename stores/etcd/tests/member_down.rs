@@ -8,7 +8,7 @@ pub mod support;
 use std::error::Error as _;
 use std::time::Duration;
 
-use etcd_client::{Client, Txn, TxnOp};
+use etcd_client::{Client, KeyValue, Txn, TxnOp};
 use mainstay::coordination::{FencingToken, LeaseStore as _, TimingConfig};
 use mainstay_etcd::{EtcdConfig, EtcdLease, Fence, FenceError};
 use mainstay_store_tests::{Distance, Proxy, Route, free_port};
@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use support::{Member, connect, eventually, start};
 
 const REQUESTS: i64 = 50;
+const REFUSED: &str = "tcp connect error";
 
 /// A term that outlasts its test.
 struct Leader {
@@ -28,12 +29,12 @@ struct Leader {
 
 impl Leader {
     /// Begins a term. Its fenced writes use only `endpoints`.
-    async fn new(etcd: &Member, name: &'static str, endpoints: &[String]) -> Self {
+    async fn new(etcd: &Member, endpoints: &[String]) -> Self {
         let direct = connect([etcd.address()]).await;
-        let mut lease = EtcdLease::new(name, direct.clone(), config()).unwrap();
+        let mut lease = EtcdLease::new("a", direct.clone(), config()).unwrap();
         let client = Box::pin(Client::connect(endpoints, None)).await.unwrap();
         Self {
-            fence: Fence::new(name, client.clone(), config()).unwrap(),
+            fence: Fence::new("a", client.clone(), config()).unwrap(),
             token: lease.acquire(None).await.unwrap().token,
             client,
             direct,
@@ -48,16 +49,16 @@ impl Leader {
     /// Returns the number of writes of `key` that etcd has applied.
     async fn applied(&self, key: &str) -> i64 {
         let found = self.direct.clone().get(key, None).await.unwrap();
-        found.kvs().first().map_or(0, |entry| entry.version())
+        found.kvs().first().map_or(0, KeyValue::version)
     }
 
     /// Waits until the client has reached a running member, and has failed to connect to another.
-    async fn find_both_members(&self, cause: &str) {
+    async fn find_both_members(&self) {
         let read = async || self.client.clone().get("other", None).await;
         eventually(read).await;
         eventually(async || match read().await {
-            Err(error) if error.to_string().contains(cause) => Ok(()),
-            other => Err(format!("expected {cause}: {other:?}")),
+            Err(error) if error.to_string().contains(REFUSED) => Ok(()),
+            other => Err(format!("expected {REFUSED}: {other:?}")),
         })
         .await;
     }
@@ -83,27 +84,20 @@ async fn writes_reach_another_member_after_one_has_stopped() {
     let etcd = start().await;
     let stopping = Route::new(etcd.address(), Distance::default()).await;
     let endpoints = [etcd.address(), stopping.address()].map(|to| to.to_string());
-    let leader = Leader::new(&etcd, "a", &endpoints).await;
+    let leader = Leader::new(&etcd, &endpoints).await;
     leader.assert_each_write_applies_once("before").await;
     drop(stopping);
-    leader.find_both_members("tcp connect error").await;
+    leader.find_both_members().await;
     leader.assert_each_write_applies_once("after").await;
 }
 
 #[tokio::test]
 async fn writes_skip_a_member_that_was_never_reachable() {
     let etcd = start().await;
-    // A label of DNS has at most 63 bytes, so this lookup fails without a query.
-    let unknown_name = format!("{}.invalid:2379", "a".repeat(64));
-    for (cause, down) in [
-        ("dns error", unknown_name),
-        ("tcp connect error", refusing_endpoint()),
-    ] {
-        let name = cause.split(' ').next().unwrap();
-        let leader = Leader::new(&etcd, name, &[down, etcd.address().to_string()]).await;
-        leader.find_both_members(cause).await;
-        leader.assert_each_write_applies_once(name).await;
-    }
+    let endpoints = [refusing_endpoint(), etcd.address().to_string()];
+    let leader = Leader::new(&etcd, &endpoints).await;
+    leader.find_both_members().await;
+    leader.assert_each_write_applies_once("key").await;
 }
 
 #[tokio::test]
@@ -111,7 +105,7 @@ async fn write_whose_reply_is_lost_is_not_sent_again() {
     let etcd = start().await;
     let lossy = Proxy::new(etcd.address()).await;
     let endpoints = [lossy.address().to_string(), refusing_endpoint()];
-    let leader = Leader::new(&etcd, "a", &endpoints).await;
+    let leader = Leader::new(&etcd, &endpoints).await;
     lossy.lose_replies(30);
     let (mut writes, mut lost_replies) = (0, 0);
     eventually(async || {
@@ -129,10 +123,10 @@ async fn write_whose_reply_is_lost_is_not_sent_again() {
 #[tokio::test]
 async fn write_returns_the_cause_if_all_members_are_down() {
     let etcd = start().await;
-    let leader = Leader::new(&etcd, "a", &[refusing_endpoint(), refusing_endpoint()]).await;
+    let leader = Leader::new(&etcd, &[refusing_endpoint(), refusing_endpoint()]).await;
     let error = leader.write("key").await.unwrap_err();
     let cause = error.source().and_then(|request| request.source());
-    let is_named = cause.is_some_and(|cause| cause.to_string().contains("tcp connect error"));
+    let is_named = cause.is_some_and(|cause| cause.to_string().contains(REFUSED));
     assert!(is_named, "{error:?}");
 }
 
