@@ -46,9 +46,9 @@ impl Fence {
     ///
     /// With etcd's default limit, `txn` may have 126 operations instead of 128.
     ///
-    /// If the client cannot connect to a member, it makes up to four further attempts, normally with
-    /// another member. A transaction that may have reached etcd is never sent again. So it can still
-    /// fail if its member hangs, or if a proxy accepts connections for a member that is down.
+    /// If the client cannot connect to a member, it makes up to four further attempts, normally
+    /// with another member. A transaction that may have been applied is never sent again. So it can
+    /// still fail if its member hangs, or if a proxy accepts connections for a member that is down.
     ///
     /// # Errors
     /// See [`FenceError`]. After one ttl without a response, the result is unknown.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mainstay::coordination::{AcquireError, LeaseStore as _, TimingConfig};
-use mainstay::idempotency::{Claimed, Store as _};
+use mainstay::idempotency::{Claim, Claimed, Store as _};
 use mainstay::rate::{Meter, RateStore as _};
 use mainstay_redis::{Connection, RedisCluster, RedisConfig, RedisLease, RedisStore};
 use mainstay_store_tests::Engine;
@@ -114,8 +114,8 @@ async fn followers_and_duplicates_find_the_new_primary() {
     let mut plain = lease("report", join(&cluster.client).await, 1);
     let store = RedisStore::new(cluster.open().await, config(1));
     let first = claim();
-    let mut duplicate = first.clone();
-    duplicate.owner = claim().owner;
+    let owner = claim().owner;
+    let duplicate = Claim { owner, ..first };
     eventually(async || store.claim(&first).await.is_ok()).await;
     eventually(async || leader.acquire(None).await.is_ok()).await;
     let mut is_served = async || {
