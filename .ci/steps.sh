@@ -518,8 +518,10 @@ step_shared-rate() {
 }
 
 # The recovery tests of the stores, which need idle cores too. Any 42 consecutive seeds pair each fault with each driver.
+# Any four have each fault of a cluster.
 step_store-recovery() {
-    MAINSTAY_SEED=1000 MAINSTAY_ROUNDS=42 test_others --test store_recovery -- --nocapture
+    MAINSTAY_SEED=1000 MAINSTAY_ROUNDS=42 test_others --test store_recovery -- --nocapture --skip=in_a_cluster
+    MAINSTAY_SEED=1000 MAINSTAY_ROUNDS=4 test_others --test store_recovery -- --nocapture in_a_cluster
 }
 
 # These never wait for a real clock, so they can run at a low priority.

@@ -50,6 +50,11 @@ struct Shared {
     server: Mutex<SocketAddr>,
     distance: Distance,
     weather: watch::Sender<Weather>,
+    counters: Arc<Counters>,
+}
+
+#[derive(Debug, Default)]
+struct Counters {
     requests: AtomicU64,
     logins: AtomicU64,
     logging_in: AtomicUsize,
@@ -59,16 +64,24 @@ struct Shared {
 impl Route {
     /// Starts a route to `server`.
     pub async fn new(server: SocketAddr, distance: Distance) -> Self {
+        Self::start(server, distance, Arc::default()).await
+    }
+
+    /// Starts a route to another server of a cluster. It shares the latency and the counters of
+    /// this route, but has its own faults.
+    pub async fn sibling(&self, server: SocketAddr) -> Self {
+        let counters = Arc::clone(&self.shared.counters);
+        Self::start(server, self.shared.distance, counters).await
+    }
+
+    async fn start(server: SocketAddr, distance: Distance, counters: Arc<Counters>) -> Self {
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
         let listener = TcpListener::bind(address).await.expect("a free port");
         let shared = Arc::new(Shared {
             server: Mutex::new(server),
             distance,
             weather: watch::Sender::new(Weather::Clear),
-            requests: AtomicU64::new(0),
-            logins: AtomicU64::new(0),
-            logging_in: AtomicUsize::new(0),
-            most_logging_in: AtomicUsize::new(0),
+            counters,
         });
         let mut accepts = JoinSet::new();
         accepts.spawn(accept(listener, Arc::clone(&shared)));
@@ -96,36 +109,36 @@ impl Route {
 
     /// Returns the number of new connections and of packets with data that clients have sent.
     pub fn requests(&self) -> u64 {
-        self.shared.requests.load(Relaxed) + self.logins()
+        self.shared.counters.requests.load(Relaxed) + self.logins()
     }
 
     /// Returns the number of connections that clients have opened.
     pub fn logins(&self) -> u64 {
-        self.shared.logins.load(Relaxed)
+        self.shared.counters.logins.load(Relaxed)
     }
 
     /// Returns the most connections that have waited for their first reply at one time.
     pub fn most_logins_at_once(&self) -> usize {
-        self.shared.most_logging_in.load(Relaxed)
+        self.shared.counters.most_logging_in.load(Relaxed)
     }
 }
 
 /// A connection that has had no reply yet.
-struct Login(Arc<Shared>);
+struct Login(Arc<Counters>);
 
 impl Login {
-    fn begin(shared: &Arc<Shared>) -> Self {
-        shared.logins.fetch_add(1, Relaxed);
-        shared.logging_in.fetch_add(1, Relaxed);
-        Self(Arc::clone(shared))
+    fn begin(counters: &Arc<Counters>) -> Self {
+        counters.logins.fetch_add(1, Relaxed);
+        counters.logging_in.fetch_add(1, Relaxed);
+        Self(Arc::clone(counters))
     }
 
     /// Counts the running connection attempts. A client may replace a connection before the route
     /// has seen its end, so this waits for a moment.
-    async fn count(shared: &Shared) {
+    async fn count(counters: &Counters) {
         sleep(Duration::from_millis(20)).await;
-        let under_way = shared.logging_in.load(Relaxed);
-        shared.most_logging_in.fetch_max(under_way, Relaxed);
+        let under_way = counters.logging_in.load(Relaxed);
+        counters.most_logging_in.fetch_max(under_way, Relaxed);
     }
 }
 
@@ -158,7 +171,7 @@ async fn accept(mut listener: TcpListener, shared: Arc<Shared>) {
 async fn serve(client: TcpStream, shared: Arc<Shared>) {
     client.set_nodelay(true).ok();
     let (mut from_client, mut to_client) = client.into_split();
-    let mut login = Some(Login::begin(&shared));
+    let mut login = Some(Login::begin(&shared.counters));
     let (sender, requests) = mpsc::unbounded_channel();
     let mut weather = shared.weather.subscribe();
     // Kept until the end, so that a black hole closes nothing.
@@ -175,12 +188,12 @@ async fn serve(client: TcpStream, shared: Arc<Shared>) {
     };
     let reading = async {
         while let Some(request) = read(&mut from_client).await {
-            shared.requests.fetch_add(1, Relaxed);
+            shared.counters.requests.fetch_add(1, Relaxed);
             sender.send(request).ok();
         }
     };
     let counting = async {
-        Login::count(&shared).await;
+        Login::count(&shared.counters).await;
         pending::<()>().await;
     };
     tokio::select! {

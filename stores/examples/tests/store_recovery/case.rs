@@ -4,6 +4,9 @@ use mainstay_store_tests::comeback::{Fault, Situation};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
+use crate::etcd_cluster::Stopped;
+use crate::redis_cluster::Rejected;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Engine {
     Deadpool0_14,
@@ -64,6 +67,33 @@ impl Case {
             uses: draw_uses(&mut rng),
             scenario: Situation::draw(fault, &mut rng),
         }
+    }
+}
+
+/// A fault of one server of a cluster, where the client lists all servers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ClusterCase {
+    Etcd(Stopped),
+    Redis(Rejected),
+}
+
+impl ClusterCase {
+    pub(crate) const ALL: [Self; 4] = [
+        Self::Etcd(Stopped::Follower),
+        Self::Etcd(Stopped::Leader),
+        Self::Redis(Rejected::Wait),
+        Self::Redis(Rejected::NonLocalKey),
+    ];
+
+    /// The cases take turns, so that any four consecutive seeds have each.
+    pub(crate) fn draw(seed: u64) -> (Self, Situation) {
+        let case = Self::ALL[usize::try_from(seed).unwrap() % Self::ALL.len()];
+        let fault = match case {
+            Self::Etcd(_) => Fault::MemberDown,
+            Self::Redis(_) => Fault::PlannedFailover,
+        };
+        let mut rng = StdRng::seed_from_u64(seed);
+        (case, Situation::draw(fault, &mut rng))
     }
 }
 

@@ -14,7 +14,7 @@ use mainstay_store_tests::comeback::{self, Fault, Part, Report, SetUp, Situation
 use mainstay_store_tests::{Command, Engine, Route, etcd_with, program};
 use tokio::time::{sleep, timeout};
 
-const KEY: &str = "mainstay/settings/shop";
+pub(crate) const KEY: &str = "mainstay/settings/shop";
 /// The time in which a new setting must apply.
 const APPLYING: Duration = Duration::from_millis(1_400);
 
@@ -73,14 +73,14 @@ pub(crate) async fn run(scenario: &Situation) -> Report {
     set_up.endure(scenario, Box::pin(fault)).await
 }
 
-fn election(client: &Client, node: u32) -> LeaderElection {
+pub(crate) fn election(client: &Client, node: u32) -> LeaderElection {
     let config = EtcdConfig::default().node(NodeId(node));
     let lease = EtcdLease::new("job", client.clone(), config).unwrap();
     LeaderElection::new("job", lease, ElectionConfig::default()).unwrap()
 }
 
 /// An operator changes a switch, and the process applies the change.
-fn settings(switch: Switch, etcd: SocketAddr, has_password: bool) -> Part {
+pub(crate) fn settings(switch: Switch, etcd: SocketAddr, has_password: bool) -> Part {
     let part = Part::new("settings", move |_| {
         let switch = switch.clone();
         let turned = async move {
@@ -106,7 +106,7 @@ fn settings(switch: Switch, etcd: SocketAddr, has_password: bool) -> Part {
     part.watched_every(APPLYING + Duration::from_millis(100))
 }
 
-async fn prepare(etcd: SocketAddr, has_password: bool) {
+pub(crate) async fn prepare(etcd: SocketAddr, has_password: bool) {
     until(async || put(etcd, false, KEY, "# no settings").await.is_ok()).await;
     if has_password {
         let mut admin = connect(etcd, false).await.unwrap();
@@ -138,7 +138,12 @@ fn etcdctl() -> Command {
 }
 
 /// Writes with a new connection, as `etcdctl put` does.
-async fn put(etcd: SocketAddr, has_password: bool, key: &str, value: &str) -> Result<(), String> {
+pub(crate) async fn put(
+    etcd: SocketAddr,
+    has_password: bool,
+    key: &str,
+    value: &str,
+) -> Result<(), String> {
     let written = async {
         connect(etcd, has_password)
             .await?
@@ -151,12 +156,15 @@ async fn put(etcd: SocketAddr, has_password: bool, key: &str, value: &str) -> Re
     }
 }
 
-async fn connect(etcd: SocketAddr, has_password: bool) -> Result<Client, etcd_client::Error> {
+pub(crate) async fn connect(
+    etcd: SocketAddr,
+    has_password: bool,
+) -> Result<Client, etcd_client::Error> {
     Client::connect([etcd.to_string()], Some(options(has_password))).await
 }
 
 /// The options of the crate's page.
-fn options(has_password: bool) -> ConnectOptions {
+pub(crate) fn options(has_password: bool) -> ConnectOptions {
     let options = ConnectOptions::new()
         .with_connect_timeout(Duration::from_secs(1))
         .with_keep_alive(Duration::from_secs(2), Duration::from_secs(1));

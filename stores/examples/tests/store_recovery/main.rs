@@ -5,14 +5,16 @@ mod busy_day;
 mod case;
 mod drivers;
 mod etcd;
+mod etcd_cluster;
 mod postgres;
 mod redis;
+mod redis_cluster;
 mod store_uses;
 mod tenants;
 
 use mainstay_store_tests::comeback::{self, Report};
 
-use case::{Case, Engine};
+use case::{Case, ClusterCase, Engine};
 
 /// The number of scenarios that run at the same time. They mostly wait.
 const SIDE_BY_SIDE: usize = 5;
@@ -20,6 +22,12 @@ const SIDE_BY_SIDE: usize = 5;
 #[test]
 fn every_part_comes_back_after_a_fault() {
     comeback::check(SIDE_BY_SIDE, SIDE_BY_SIDE, run);
+}
+
+#[test]
+fn every_part_comes_back_in_a_cluster() {
+    let cases = ClusterCase::ALL.len();
+    comeback::check(cases, cases, run_in_cluster);
 }
 
 async fn run(seed: u64) -> (String, Report) {
@@ -37,4 +45,13 @@ async fn run(seed: u64) -> (String, Report) {
         Engine::Etcd => Box::pin(etcd::run(scenario)).await,
     };
     (format!("{engine:?}, {scenario}"), report)
+}
+
+async fn run_in_cluster(seed: u64) -> (String, Report) {
+    let (case, scenario) = ClusterCase::draw(seed);
+    let report = match case {
+        ClusterCase::Etcd(member) => Box::pin(etcd_cluster::run(&scenario, member)).await,
+        ClusterCase::Redis(rejected) => Box::pin(redis_cluster::run(&scenario, rejected)).await,
+    };
+    (format!("{case:?}, {scenario}"), report)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::TryFutureExt as _;
 use mainstay::coordination::{ElectionConfig, LeaderElection, NodeId};
 use mainstay::rate::{Rate, RateLayer, Sharing};
-use mainstay_redis::{RedisConfig, RedisConnection, RedisLease, RedisStore};
+use mainstay_redis::{Connection, RedisConfig, RedisConnection, RedisLease, RedisStore};
 use mainstay_store_tests::comeback::{self, Fault, Part, Report, SetUp, Situation, until};
 use mainstay_store_tests::{Engine, Route};
 use tokio::time::sleep;
@@ -17,10 +17,7 @@ use crate::store_uses;
 
 pub(crate) async fn run(scenario: &Situation) -> Report {
     let password = if scenario.has_password { "secret" } else { "" };
-    let url = |address: SocketAddr| match password {
-        "" => format!("redis://{address}/"),
-        _ => format!("redis://:{password}@{address}/"),
-    };
+    let url = |address| url(address, password);
     // A busy disk would slow the server down. A killed process loses nothing by this.
     let settings = [
         "--requirepass",
@@ -51,11 +48,12 @@ pub(crate) async fn run(scenario: &Situation) -> Report {
     let route = Route::new(primary.server.address(), scenario.distance).await;
     let connection = RedisConnection::open(url(route.address())).await.unwrap();
     let store = RedisStore::new(connection.clone(), RedisConfig::default());
+    let configs = [1, 2].map(|node| RedisConfig::default().node(NodeId(node)));
     let key_operations = Arc::default();
     let set_up = SetUp {
         parts: vec![
             store_uses::keys(store.clone(), &key_operations),
-            Part::leases([1, 2].map(|node| election(&connection, node))),
+            Part::leases(configs.map(|config| election(connection.clone(), config))),
             shared_limit(store, scenario),
         ],
         route: &route,
@@ -77,15 +75,21 @@ pub(crate) async fn run(scenario: &Situation) -> Report {
     set_up.endure(scenario, fault).await
 }
 
-fn election(connection: &RedisConnection, node: u32) -> LeaderElection {
-    let config = RedisConfig::default().node(NodeId(node));
-    let lease = RedisLease::new("job", connection.clone(), config).unwrap();
+pub(crate) fn url(address: SocketAddr, password: &str) -> String {
+    match password {
+        "" => format!("redis://{address}/"),
+        _ => format!("redis://:{password}@{address}/"),
+    }
+}
+
+pub(crate) fn election(connection: impl Connection, config: RedisConfig) -> LeaderElection {
+    let lease = RedisLease::new("job", connection, config).unwrap();
     LeaderElection::new("job", lease, ElectionConfig::default()).unwrap()
 }
 
 /// The calls are within the limit, and ten times the share of this process. So they are admitted
 /// only while the layer uses its store.
-fn shared_limit(store: RedisStore<RedisConnection>, scenario: &Situation) -> Part {
+pub(crate) fn shared_limit(store: RedisStore<impl Connection>, scenario: &Situation) -> Part {
     let timeout = Duration::from_millis(50) + 2 * scenario.distance.round_trip;
     let sharing = Sharing::new(store, 100).timeout(timeout);
     let layer = RateLayer::shared("api", Rate::per_second(200), sharing).unwrap();

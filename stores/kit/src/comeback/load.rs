@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mainstay::coordination::{LeaderElection, Term};
+use mainstay::coordination::{CampaignError, LeaderElection, Term};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, sleep, timeout};
 
@@ -39,13 +39,12 @@ impl Part {
         }
     }
 
-    /// Starts two candidates. One of them must lead.
+    /// Starts two candidates. One of them must lead, also after the other has shut down.
     pub fn leases(elections: [LeaderElection; 2]) -> Self {
         for election in elections.clone() {
             tokio::spawn(async move {
-                loop {
-                    election.lead(|_| pending::<()>()).await.ok();
-                }
+                let job = |_| pending::<()>();
+                while !matches!(election.lead(job).await, Err(CampaignError::Stopped)) {}
             });
         }
         let leads =

@@ -202,7 +202,11 @@ pub fn begin(scenario: &Situation, server: &mut Server, route: &Route) {
                 route.set(Weather::Refusing);
             }
         }
-        Fault::FullPool => {}
+        Fault::MemberDown => {
+            server.kill();
+            route.set(Weather::Refusing);
+        }
+        Fault::FullPool | Fault::PlannedFailover => {}
     }
 }
 
@@ -211,6 +215,7 @@ pub async fn end(scenario: &Situation, server: &mut Server, route: &Route) {
     match scenario.fault {
         Fault::Hang => server.resume(),
         Fault::Crash => server.restart().await,
+        Fault::MemberDown => return,
         _ => {}
     }
     route.set(Weather::Clear);

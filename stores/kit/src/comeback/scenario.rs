@@ -25,6 +25,10 @@ pub enum Fault {
     Restore,
     /// The user's own queries take all connections of the pool.
     FullPool,
+    /// One member of a cluster is killed for ever, and its address refuses connections.
+    MemberDown,
+    /// A primary and its replica swap their roles, and keep their connections.
+    PlannedFailover,
 }
 
 /// A scenario: a fault and its circumstances. An engine ignores fields that do not apply to it.
