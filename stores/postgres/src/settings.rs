@@ -11,9 +11,11 @@ use crate::server::millis;
 const LOCK_WAIT: Duration = Duration::from_millis(500);
 
 /// Allows the planner only index scans in the order of the index. The few remaining sorts get a
-/// huge estimated cost, which would trigger JIT compilation, so that is off too.
+/// huge estimated cost, which would trigger JIT compilation, so that is off too. A scan by `ctid`
+/// is allowed even if the server's settings forbid it, because the outbox deletes rows that way.
 pub(crate) const INDEX_SCANS_ONLY: &str = "set_config('enable_seqscan', 'off', true), \
     set_config('enable_bitmapscan', 'off', true), \
+    set_config('enable_tidscan', 'on', true), \
     set_config('enable_sort', 'off', true), \
     set_config('jit', 'off', true)";
 

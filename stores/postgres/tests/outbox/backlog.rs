@@ -4,11 +4,13 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
+use deadpool_postgres::{Manager, Pool};
 use mainstay_postgres::outbox::{Message, Outbox};
 use mainstay_postgres::{Database, Tables};
 use tokio::sync::Barrier;
+use tokio_postgres::NoTls;
 
-use super::{Fixture, Received, eventually, quick};
+use super::{Fixture, Received, eventually, quick, support};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -92,6 +94,27 @@ async fn claim_reads_few_arrivals_whatever_the_statistics_are() {
         let read = read().await;
         assert!(read < BACKLOG / 2, "{count} of {name}: {read} rows");
     }
+}
+
+/// Otherwise a prepared statement can read all arrivals for each batch.
+#[tokio::test]
+async fn claim_may_scan_by_ctid_whatever_the_server_sets() {
+    let fixture = Fixture::new().await;
+    let require_tid_scans = "
+        CREATE FUNCTION require_tid_scans() RETURNS trigger LANGUAGE plpgsql AS $$
+            BEGIN ASSERT current_setting('enable_tidscan') = 'on'; RETURN NULL; END $$;
+        CREATE TRIGGER require_tid_scans AFTER DELETE ON named_outbox_arrivals
+            EXECUTE FUNCTION require_tid_scans();
+        SELECT stage('mine', 't', 'k', '')";
+    execute(&fixture, require_tid_scans).await;
+    let mut server = support::config(fixture.postgres.server.address());
+    server.options("-c enable_tidscan=off");
+    let pool = Pool::builder(Manager::new(server, NoTls)).build().unwrap();
+    let database = Database::new(pool).tables(Tables::new(&fixture.schema, "").unwrap());
+    let outbox = Outbox::named(&database, "mine").unwrap();
+    let received = Received::default();
+    let _relay = received.relay(&outbox, quick(), |_| std::future::ready(Ok(())));
+    received.wait_for(1).await;
 }
 
 /// Fails each update of over 1,024 messages, as a statement timeout would. It also fails every
