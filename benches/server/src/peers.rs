@@ -179,7 +179,7 @@ pub fn seatbelt_client(whole: bool) -> MakeClient {
     }
 }
 
-/// Neither crate limits a body, so the limit is that of tower-http.
+/// Neither crate limits a client's response body, so the limit is that of tower-http.
 fn body_timeout() -> ResponseBodyTimeoutLayer {
     ResponseBodyTimeoutLayer::new(servers::LIMIT)
 }
@@ -234,14 +234,17 @@ pub fn tower_server() -> Router {
     app().layer((respond, LoadShedLayer::new(), limit(), timeout))
 }
 
-/// Bulkhead and timeout. With `whole`, also a trace, a deadline and a limit for the body.
+/// Bulkhead and timeout. With `whole`, also a trace and a deadline.
+///
+/// The body gets no limit. `Stack::server` limits it only by a caller's deadline, and the measured
+/// requests have none.
 pub fn tower_resilience_server(whole: bool) -> Router {
     let respond = HandleErrorLayer::<_, ()>::new(unavailable);
     let timeout = TimeLimiterLayer::builder().timeout_fn(time_left);
     let layers = (respond, bulkhead(), timeout.name("api").build());
     if whole {
         let read = MapRequestLayer::new(|request| deadline(trace(request)));
-        app().layer((read, body_timeout(), layers))
+        app().layer((read, layers))
     } else {
         app().layer(layers)
     }
@@ -262,7 +265,7 @@ pub fn seatbelt_server(whole: bool) -> Router {
     let layers = (respond, limit, count("timeout"), timeout, errors);
     if whole {
         let read = MapRequestLayer::new(|request| deadline(trace(request)));
-        app().layer((read, count("deadline"), body_timeout(), layers))
+        app().layer((read, count("deadline"), layers))
     } else {
         app().layer(layers)
     }
