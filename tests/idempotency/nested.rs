@@ -138,7 +138,7 @@ struct Payment {
 async fn duplicate_from_a_shipment(payment: Payment) -> Result<bool, Kind> {
     let config = IdempotencyConfig::at_most_once();
     let store = MapStore::default();
-    let payments = RunOnce::new("payments", config.clone(), store.node()).unwrap();
+    let payments = RunOnce::new("payments", config, store.node()).unwrap();
     let shipments = RunOnce::new("shipments", config, store.node()).unwrap();
     let (report, result) = oneshot::channel();
     let same_payments = payments.clone();

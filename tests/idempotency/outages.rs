@@ -274,7 +274,7 @@ async fn result_is_stored_soon_after_an_outage_within_the_lease() {
     for fault in [Fault::Error, Fault::Hang] {
         for seed in seeds(0..20) {
             let node = MapStore::default().node();
-            let seeded = layer(config.clone(), &node).rng(Rng::seeded(seed));
+            let seeded = layer(config, &node).rng(Rng::seeded(seed));
             let app = App::with_layer(seeded, node, [Act::RespondAfter(100 * MS)]);
             let call = app.start(pay()).await;
             app.node.is_down(fault);
