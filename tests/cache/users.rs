@@ -357,6 +357,20 @@ async fn get_with_a_boxed_body_bypasses_a_cache_with_a_scope() {
     assert_boxed_body_bypasses::<hyper::Error>().await;
 }
 
+/// The advice of `docs/upgrading.md`.
+#[tokio::test(start_paused = true)]
+async fn content_length_reveals_a_body_of_an_unknown_type() {
+    let web = Web::new(private().scope(|_| ""), FRESH);
+    let without_body = |request: Request<User>| request.map(|_| String::new());
+    let origin = web.origin.clone().map_request(without_body);
+    let client = web.cache.layer(origin);
+    for name in ["ann", "bob"] {
+        let request = request("/search", "content-length: 3").map(|_| User(name));
+        client.clone().oneshot(request).await.unwrap();
+    }
+    assert_eq!(web.fetches(), 2);
+}
+
 /// Two users read `path` at once. Returns the time that they need.
 async fn time_of_two_readers(web: &Web, path: &str) -> Duration {
     let began = Instant::now();
