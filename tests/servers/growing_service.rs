@@ -3,13 +3,13 @@
 //! A comment `Row of <page>: <first column>` ties a test to a row of a table, and a comment
 //! `Line of <page>: <first words>` to a line of text. The test must contain that advice's code.
 
-use std::future::{pending, ready};
+use std::future::{Ready, pending, ready};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::Router;
-use axum::routing::{any, get};
+use axum::routing::{any, get, post};
 use futures::future::join_all;
 use http::{Request, StatusCode};
 use mainstay::breaker::{self, BreakerConfig, BreakerLayer, Window};
@@ -23,7 +23,7 @@ use mainstay::rate::{Rate, RateLayer};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{self, ClientStack, FunctionStack, PerKeyLayer, SendWith as _, Stack};
 use mainstay::timeout::TimeoutLayer;
-use mainstay::{Kind, Rejection};
+use mainstay::{Kind, Ratio, Rejection};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 use tower::{Layer as _, ServiceExt as _};
@@ -50,12 +50,15 @@ impl Runs {
 
     /// Returns a server that counts its requests, and responds with 502.
     pub(crate) fn failing_server(&self) -> Router {
+        Router::new().route("/", any(self.failing_handler()))
+    }
+
+    fn failing_handler(&self) -> impl Fn() -> Ready<StatusCode> + Clone + use<> {
         let runs = self.clone();
-        let fail = async move || {
+        move || {
             runs.add();
-            StatusCode::BAD_GATEWAY
-        };
-        Router::new().route("/", any(fail))
+            ready(StatusCode::BAD_GATEWAY)
+        }
     }
 }
 
@@ -192,15 +195,16 @@ async fn longer_timeout_works_only_outside_the_stack() {
     assert_eq!(status(&app, request("/after", &[])).await, 200);
 }
 
-// Row of docs/idempotency.md: protect a second route of a client that sends keys
+// Row of docs/idempotency.md: protect single routes
 #[tokio::test(start_paused = true)]
 async fn keyed_post_runs_once_only_on_protected_routes() {
     let runs = Runs::default();
     let once = keys();
-    let protected = || runs.failing_server().route_layer(route(once.clone()));
+    let charge = runs.failing_handler();
+    let refund = runs.failing_handler();
     let app = Router::new()
-        .nest("/charges", protected())
-        .nest("/refunds", protected())
+        .route("/charges", post(charge).route_layer(route(once.clone())))
+        .route("/refunds", post(refund).route_layer(route(once.clone())))
         .nest("/unprotected", runs.failing_server());
     let stack = Stack::client("shop").idempotency_keys().build().unwrap();
 
@@ -233,19 +237,19 @@ async fn follower_knows_the_leader_of_its_last_campaign() {
     assert_eq!(leader(), Some(first.id()), "it is out of date");
 }
 
-// Row of docs/breaker.md: open the circuit if half of the last ten attempts fail
+// Row of docs/breaker.md: open the circuit if half, or another ratio, of the last ten attempts fail
 #[tokio::test(start_paused = true)]
 async fn window_of_ten_opens_at_a_failure_with_half_failed() -> Result<(), mainstay::ConfigError> {
-    let with_window: fn() -> _ = || {
-        Stack::plain_client("stock").breaker(
+    let with_window: fn() -> Result<_, mainstay::ConfigError> = || {
+        Ok(Stack::plain_client("stock").breaker(
             BreakerConfig::textbook(Duration::from_secs(5))
-                .window(Window::Count { calls: 10 })
-                .min_calls(10),
-        )
+                .failure_ratio(Ratio::percent(50)?)
+                .window(Window::Count { calls: 10 }),
+        ))
     };
     let without_window: fn() -> _ = || {
         let config = BreakerConfig::textbook(5 * SECOND).min_calls(10);
-        Stack::plain_client("stock").breaker(config)
+        Ok(Stack::plain_client("stock").breaker(config))
     };
     // `x` is a failure.
     for (builder, attempts, pause, is_open) in [
@@ -256,7 +260,7 @@ async fn window_of_ten_opens_at_a_failure_with_half_failed() -> Result<(), mains
         (without_window, ".x.x.x.x.x", 0, true),
         (without_window, ".x.x.x.x.x", 2, false),
     ] {
-        let stack: FunctionStack = builder().without_retry().build()?.into();
+        let stack: FunctionStack = builder()?.without_retry().build()?.into();
         for attempt in attempts.chars() {
             sleep(pause * SECOND).await;
             let result = (attempt == '.').then_some(()).ok_or("down");
