@@ -10,6 +10,7 @@ mod fixtures;
 mod handler;
 mod inner;
 mod keys;
+mod moved_layer;
 mod outages;
 mod placements;
 mod replies;

@@ -1,5 +1,5 @@
-//! Checks that the present crate reads files and records of the released commit. `write.rs` created
-//! the samples.
+//! Checks that the present crate reads the files and records that releases have written.
+//! The program that wrote the first samples is `write.rs`, in this folder of commit `f69fb66f`.
 #![cfg(feature = "full")]
 
 mod exchanges;
@@ -9,7 +9,6 @@ mod token_files;
 #[cfg(unix)]
 mod tokens;
 mod toml;
-mod upgrade_steps;
 mod values;
 
 use std::fmt::Debug;
