@@ -99,7 +99,11 @@ shared = tomllib.loads(Path("Cargo.toml").read_text(encoding="utf-8"))["workspac
 copy = tomllib.loads(Path("stores/kubernetes/Cargo.toml").read_text(encoding="utf-8"))["package"]
 faults += [f"stores/kubernetes/Cargo.toml must have {key} = {it!r}" for key, it in shared.items() if copy.get(key) != it]
 present = packages[metadata["resolve"]["root"]]["version"]
-logged = re.findall(r"^## \[(.+?)\]", Path("CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
+headings = re.findall(r"^## \[(.+?)\](.*)", Path("CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
+logged = [number for number, _ in headings]
+for number, rest in headings[1:]:
+    if not re.search(r", commit `[0-9a-f]{7,40}`$", rest):
+        faults.append(f"the heading of {number} in CHANGELOG.md must end with its commit, as in: , commit `e7b6902`")
 if logged[0] != present:
     faults.append(f"the package has version {present}, but CHANGELOG.md begins with {logged[0]}")
 for path in [*Path().glob("src/**/*.rs"), *Path().glob("stores/*/src/**/*.rs"), *Path().glob("crates/*/src/**/*.rs")]:

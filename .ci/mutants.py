@@ -142,8 +142,7 @@ def build() -> str:
     """Returns the path of the test binary."""
     command = ["cargo", "test", "--locked", "--lib", "--no-run", "--message-format=json-render-diagnostics"]
     # Cargo tells the builds of the copy and of the original apart only if they differ in a setting.
-    # Each copy needs a number of its own: `api` has 2, `newest-dependencies` has 3, the ordinary build has 4,
-    # and the releases have 5 and above.
+    # The ordinary build has 4 codegen units.
     command.append("--config=profile.dev.package.mainstay.codegen-units=1")
     environment = {**os.environ, "CARGO_TARGET_DIR": str(TARGET)}
     built = subprocess.run(command, check=False, cwd=COPY, env=environment, stdout=subprocess.PIPE, text=True)

@@ -30,7 +30,7 @@ LEFTOVERS = [
     r"not yet released|not released yet",
     r"until (?:the crates?|mainstay\S*) (?:is|are) published",
     r"not (?:yet )?on crates\.io",
-    r"\d \| not released|\] - unreleased",
+    r"\] - unreleased",
     r"mainstay[\w-]* = \{[^}]*\bpath\s*=",
     r'path\s*=\s*"[./]*mainstay|--path [./]*mainstay',
     r"<URL of",
@@ -51,7 +51,6 @@ def published_page(text: str, url: str, version: str) -> str:
         r'path = "\.\./mainstay[\w/]*"': f'version = "{version}"',
         r"The crates are not on crates\.io yet\. Where a page gives only a version,": "To use a specific commit,",
         r"<URL of this repository>": url,
-        r"(?<=\d\s\|\s)not released[^|\n]*": f"the tag `v{version}` ",
         r"(?<=\]\s-\s)unreleased": str(datetime.now(UTC).date()),
     }
     for pattern, replacement in replacements.items():

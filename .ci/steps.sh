@@ -19,6 +19,17 @@ timed_tests=(
 )
 skip_timed=("${timed_tests[@]/#/--skip=}" --skip=three_processes_admit_the_limit --skip=every_part_comes_back)
 
+# The samples of stored data, and the migrations. The present tests read them, so they must stay as they were released.
+samples=(
+    '**/tests/**/samples/**'
+    '**/tests/**/first_release.*'
+    '**/tests/**/release-*.*'
+    '**/tests/**/sample-1.sql'
+    '**/tests/**/v1.txt'
+    '**/tests/**/*_v1.txt'
+    'stores/*/sql/**'
+)
+
 # Scripts without type annotations. All other Python files are linted.
 unlinted=(counts manifest mutants payments status storm)
 
@@ -254,21 +265,49 @@ step_status-page() {
     timeout 120 python3 .ci/status.py "$target/debug/examples/status"
 }
 
+# Prints the commit of the last release, from its heading in the changelog.
+last_release() {
+    local commit
+    commit=$(grep -m 1 -oP '^## \[.*, commit `\K[0-9a-f]+' CHANGELOG.md)
+    git rev-parse --quiet --verify "$commit^{commit}" || {
+        echo "the last release's commit '$commit' is missing: check CHANGELOG.md, or run \`git fetch --unshallow\`" >&2
+        return 1
+    }
+}
+
+# One comparison covers all releases, because each release has passed it against the previous release.
 step_samples() {
+    local commit
     need git git ca-certificates
-    python3 .ci/released.py samples
+    commit=$(last_release)
+    git --no-pager diff --exit-code --no-renames --diff-filter=MD "$commit" -- "${samples[@]/#/:(glob)}" || {
+        echo 'a released sample or migration was changed: restore it, and add a new file for a new format'
+        return 1
+    }
 }
 
-# The newest release has the most tests. `released-tests` covers the others.
-step_released() {
+# Tries the README, the guide and the examples of the last release with the present crate.
+step_last-release() {
+    local commit path status=0
     need git git ca-certificates
-    need_protoc
-    python3 .ci/released.py check newest
-}
-
-step_api() {
-    need_protoc
-    python3 .ci/api.py
+    commit=$(last_release)
+    # `src/guide.rs` lists the pages. With the released list, a page that is gone is tested too.
+    git archive --output="$scratch/last-release.tar" "$commit" README.md docs src/guide.rs src/guide 'examples/*.rs'
+    enter_copy last-release
+    # A breaking change must not excuse a failed download, or a crate that does not compile.
+    cargo check --locked --quiet --examples
+    for path in examples/*; do
+        [ -e "$path/Cargo.toml" ] || rm -r "$path"
+    done
+    tar x --touch --file "$scratch/last-release.tar"
+    tested cargo test --locked --quiet --doc || status=1
+    cargo check --locked --quiet --keep-going --examples || status=1
+    [ "$status" -ne 0 ] || return 0
+    awk '/^## / { section++ } section == 1 && /\*\*Breaking/ { found = 1 } END { exit !found }' CHANGELOG.md || {
+        echo 'a program of the last release fails: fix the crate, or add a **Breaking** entry to CHANGELOG.md'
+        return 1
+    }
+    echo 'CHANGELOG.md has a **Breaking** entry: check that it has an upgrade step for each failure above'
 }
 
 # The lock file pins old versions, but users get the newest. Some tests check our assumptions about private details of
@@ -277,7 +316,8 @@ step_newest-dependencies() {
     # A plain `ClusterConnection` recovers only up to redis 1.8.5, as the README of that store says.
     local plain_cluster=(--skip=cluster_recovers_from_each_fault --skip=cluster_follows_the_failover_of_a_silent_primary)
     local compiler_errors=incorrect_stack_has_helpful_compiler_error
-    enter_newest_copy
+    enter_copy newest
+    export CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=allow
     cargo update
     tested cargo test --quiet --no-fail-fast --lib --tests -- --skip="$compiler_errors"
     # The snapshots quote the dependencies, so only our own hints are checked.
@@ -286,14 +326,15 @@ step_newest-dependencies() {
     test_others --quiet --no-fail-fast -- "${skip_timed[@]}" "${plain_cluster[@]}"
 }
 
-# Changes to a copy of the repository, whose lock files may be updated.
-enter_newest_copy() {
-    local copy=$target/newest/source
+# enter_copy <name>: changes to a copy of the repository that a step may edit. It has its own target folder.
+enter_copy() {
+    local copy=$target/$1/source
     need git git ca-certificates
     rm -rf "$copy"
     mkdir -p "$copy"
-    git ls-files --cached --others --exclude-standard | tar c --files-from - --ignore-failed-read | tar x -C "$copy"
-    export CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/newest/target CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=allow
+    git ls-files --cached --others --exclude-standard | tar c --files-from - --ignore-failed-read |
+        tar x --touch -C "$copy" # With their old times, cargo would reuse the build of an edited copy.
+    export CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/$1/target
     cd "$copy" || return
 }
 
@@ -653,12 +694,4 @@ step_kubernetes() {
 
 step_mutants() {
     MAINSTAY_THOROUGH=1 python3 .ci/mutants.py
-}
-
-# MAINSTAY_RELEASE chooses one release, such as 0.1.12.
-step_released-tests() {
-    need git git ca-certificates
-    need_protoc
-    need_servers
-    python3 .ci/released.py run ${MAINSTAY_RELEASE:+"$MAINSTAY_RELEASE"}
 }

@@ -25,10 +25,12 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The step `samples` reads an earlier commit.
+          fetch-depth: 0
       - uses: ./.github/actions/setup
         with:
           cache: lint
-      - run: .ci/run fmt manifest python
+      - run: .ci/run fmt manifest samples python
       - run: .ci/run clippy features doc
 
   test:
@@ -104,20 +106,6 @@ jobs:
       - run: .ci/run examples
       - run: .ci/run interop
 
-  compatibility:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 45
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-          # The step `samples` reads earlier commits.
-          fetch-depth: 0
-      - uses: ./.github/actions/setup
-        with:
-          cache: compatibility
-      - run: .ci/run samples api
-
   msrv:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
@@ -147,7 +135,7 @@ jobs:
   # The one check that a branch has to wait for, whatever jobs there are.
   required:
     if: always()
-    needs: [lint, test, other-systems, latest-stable, stores, examples, compatibility, msrv, deny]
+    needs: [lint, test, other-systems, latest-stable, stores, examples, msrv, deny]
     runs-on: ubuntu-24.04
     steps:
       - name: Every job succeeded

@@ -33,6 +33,7 @@ jobs:
           - figures
           - fuzz
           - kubernetes
+          - last-release
           - linearizability
           - middleware
           - msrv-others
@@ -44,7 +45,6 @@ jobs:
           - postgres-versions
           - quoted-figures
           - real-time
-          - released
           - sdks
           - frameworks
           - keys
@@ -60,7 +60,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          # The step `released` reads earlier commits.
+          # The step `last-release` reads an earlier commit.
           fetch-depth: 0
       # GitHub removes a cache after a week, so these jobs start from the one that `ci` keeps.
       - uses: ./.github/actions/setup
@@ -79,42 +79,3 @@ jobs:
         with:
           name: fuzz-artifacts
           path: fuzz/artifacts
-
-  # Reads the releases from the table in docs/stability.md.
-  releases:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 5
-    outputs:
-      versions: ${{ steps.table.outputs.versions }}
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - id: table
-        run: |
-          versions=$(python3 .ci/released.py versions)
-          echo "versions=$versions" >>"$GITHUB_OUTPUT"
-
-  # One job for each release, because all releases together come close to the time limit.
-  # To repeat one: `MAINSTAY_RELEASE=<version> .ci/run released-tests`.
-  released-tests:
-    name: released-tests ${{ matrix.version }}
-    needs: releases
-    runs-on: ubuntu-24.04
-    timeout-minutes: 120
-    strategy:
-      fail-fast: false
-      matrix:
-        version: ${{ fromJSON(needs.releases.outputs.versions) }}
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-          fetch-depth: 0
-      - uses: ./.github/actions/setup
-        with:
-          cache: examples
-          save: "false"
-      - run: .ci/run released-tests
-        env:
-          MAINSTAY_RELEASE: ${{ matrix.version }}
