@@ -4,17 +4,8 @@ use crate::stack::{ClientBuilder, HasFront, Outer};
 
 use super::{CacheLayer, Storage};
 
-impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<
-        Outer<Deadline, Bodies, Around>,
-        Retry,
-        Mid,
-        Bulkhead,
-        Breaker,
-        BodyTimeout,
-        Timeout,
-        In,
-    >
+impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
 {
     /// Serves calls from stored and shared results; see [`cache`](crate::cache). It needs the
     /// feature `cache`.
@@ -27,7 +18,7 @@ impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTime
         mut self,
         mut cache: CacheLayer<Rules, Classifier>,
     ) -> ClientBuilder<
-        Outer<Deadline, Bodies, Cached<Around, Rules, Classifier>>,
+        Outer<Bodies, Cached<Around, Rules, Classifier>>,
         Retry,
         Mid,
         Bulkhead,
@@ -36,7 +27,7 @@ impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTime
         Timeout,
         In,
     > {
-        cache.stack_deadline = self.share_deadline();
+        cache.stack_deadline = self.deadline_for_cache();
         let listed = self.replace(cache.handle());
         listed.map_front(|fallback, switch, _| (fallback, switch, cache))
     }

@@ -11,17 +11,8 @@ use crate::stack::{ClientBuilder, CopyBody, HasFront, Outer, WithStackRules};
 
 use super::{FallbackLayer, Http, Safe};
 
-impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<
-        Outer<Deadline, Bodies, Around>,
-        Retry,
-        Mid,
-        Bulkhead,
-        Breaker,
-        BodyTimeout,
-        Timeout,
-        In,
-    >
+impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
 {
     /// Responds with `answer` while the service is down; see [`fallback`](crate::fallback). It is
     /// the outermost layer, and uses the classifier and the safe requests of the retry layer.
@@ -30,7 +21,7 @@ impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTime
         self,
         answer: Answer,
     ) -> ClientBuilder<
-        Outer<Deadline, Bodies, Around::With<FallbackLayer<Answer>, Around::Switch, Around::Cache>>,
+        Outer<Bodies, Around::With<FallbackLayer<Answer>, Around::Switch, Around::Cache>>,
         Retry,
         Mid,
         Bulkhead,

@@ -22,7 +22,7 @@
 //! | **the name of octocrab's body** | whether a clone is a whole request | the body's public name still matches | `tests/sdks/tests` |
 //! | the names of tonic's `Channel` and of its error | whether a timeout ends the wait for readiness | only a deadline ends that wait | `type_names`, `tests/grpc/stalled_channel.rs` |
 //! | the name of tonic's `InterceptedService`, which is ready whenever its inner service is | the same, for a channel inside an interceptor | only a deadline ends that wait | `type_names`, `tests/recipes/pages/stalled_channel` |
-//! | the names of `Response` and `Identity` | two warnings | a warning is missing | `type_names` |
+//! | the name of `Response` | a warning | the warning is missing | `type_names` |
 //! | the names of the clients' errors | a warning about a missing feature | the warning is missing | `client_errors` |
 //! | the texts of a failed DNS lookup and of reqwest's timeout | a part of a log line | that part is missing | `tests/logs/retries.rs` |
 //! | the names of reqwest's body and URL extension | a warning about redirects | the warning is missing, or false | `tests/cache/redirects.rs` |

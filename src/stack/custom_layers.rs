@@ -23,17 +23,8 @@ impl<Layers> StackBuilder<Layers> {
     }
 }
 
-impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<
-        Outer<Deadline, Bodies, Around>,
-        Retry,
-        Mid,
-        Bulkhead,
-        Breaker,
-        BodyTimeout,
-        Timeout,
-        In,
-    >
+impl<Around, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
 {
     /// Adds a layer that sees each call once, outside of the deadline and the retries. Use it to
     /// add a request id, for example. A layer that is added later goes inside, as with tower's
@@ -55,7 +46,7 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
         mut self,
         layer: New,
     ) -> ClientBuilder<
-        Outer<Deadline, Bodies, (Around, New)>,
+        Outer<Bodies, (Around, New)>,
         Retry,
         Mid,
         Bulkhead,
@@ -81,7 +72,7 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
     pub fn idempotency_keys(
         self,
     ) -> ClientBuilder<
-        Outer<Deadline, Bodies, (Around, IdempotencyKeyLayer<PostAndPatch>)>,
+        Outer<Bodies, (Around, IdempotencyKeyLayer<PostAndPatch>)>,
         Retry,
         Mid,
         Bulkhead,
@@ -96,17 +87,8 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
 }
 
 // The builder methods for fallback, switch and cache are in the modules of those layers.
-impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<
-        Outer<Deadline, Bodies, Around>,
-        Retry,
-        Mid,
-        Bulkhead,
-        Breaker,
-        BodyTimeout,
-        Timeout,
-        In,
-    >
+impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
 {
     /// Changes the fallback, the switch and the cache. A layer that is left out is `Identity`.
     pub(crate) fn map_front<Fallback, Switch, Cache>(
@@ -117,7 +99,7 @@ impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTime
             Around::Cache,
         ) -> (Fallback, Switch, Cache),
     ) -> ClientBuilder<
-        Outer<Deadline, Bodies, Around::With<Fallback, Switch, Cache>>,
+        Outer<Bodies, Around::With<Fallback, Switch, Cache>>,
         Retry,
         Mid,
         Bulkhead,

@@ -11,17 +11,8 @@ use crate::idempotency::{IdempotencyKey, IdempotencyKeyLayer, Which};
 
 use super::client::{ClientBuilder, Outer};
 
-impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<
-        Outer<Deadline, Bodies, Around>,
-        Retry,
-        Mid,
-        Bulkhead,
-        Breaker,
-        BodyTimeout,
-        Timeout,
-        In,
-    >
+impl<Around, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
 {
     /// Lists the writes of a [tonic client](super::Stack::tonic_client) that the server runs once
     /// for each idempotency key. It needs the features `tonic` and `idempotency`.
@@ -52,7 +43,7 @@ impl<Around, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
         mut self,
         methods: impl IntoIterator<Item: Into<String>>,
     ) -> ClientBuilder<
-        Outer<Deadline, Bodies, (Around, KeyedWritesLayer)>,
+        Outer<Bodies, (Around, KeyedWritesLayer)>,
         Retry,
         Mid,
         Bulkhead,

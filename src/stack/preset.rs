@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use crate::breaker::BreakerConfig;
-use crate::deadline::{DeadlineConfig, DeadlineLayer};
+use crate::deadline::DeadlineConfig;
 use crate::retry::{Jitter, Resend, RetryConfig};
 use crate::timeout::TimeoutConfig;
 use crate::value::Name;
 
-use super::{HttpClient, Outer, PartConfig, Stack, StackBuilder};
+use super::{HttpClient, PartConfig, Stack, StackBuilder};
 
 /// Settings of a client for a common kind of call. A preset changes defaults: a setting that you
 /// set replaces that one setting, and dependent defaults are [derived](super#defaults) from it.
@@ -102,11 +102,8 @@ impl Preset {
 
 impl Stack {
     /// Starts the stack of an HTTP client with the settings of a [`Preset`].
-    pub fn preset(
-        preset: Preset,
-        name: impl Into<Name>,
-    ) -> StackBuilder<HttpClient<Outer<DeadlineLayer>>> {
-        let mut client = Self::client(name).deadline(DeadlineConfig::default());
+    pub fn preset(preset: Preset, name: impl Into<Name>) -> StackBuilder<HttpClient> {
+        let mut client = Self::client(name);
         client.sources.code_preset = Some(preset);
         client
     }

@@ -47,8 +47,8 @@ impl<R, C, A: ErrorForm> WithStackRules<R, C> for A {
     }
 }
 
-impl<R, C, A: WithStackRules<R, C>, D, B> WithStackRules<R, C> for Outer<D, B, A> {
-    type Layer = Outer<D, B, A::Layer>;
+impl<R, C, A: WithStackRules<R, C>, B> WithStackRules<R, C> for Outer<B, A> {
+    type Layer = Outer<B, A::Layer>;
 
     fn with_stack_rules(self, retry: &R, breaker: &C) -> Self::Layer {
         let (around, deadline, bodies) = self;

@@ -4,17 +4,8 @@ use crate::stack::{ClientBuilder, HasFront, Outer};
 
 use super::SwitchLayer;
 
-impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<
-        Outer<Deadline, Bodies, Around>,
-        Retry,
-        Mid,
-        Bulkhead,
-        Breaker,
-        BodyTimeout,
-        Timeout,
-        In,
-    >
+impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
 {
     /// Rejects the calls for which a feature is off; see [`switch`](crate::switch). It is inside
     /// the fallback, and outside of all other layers.
@@ -23,7 +14,7 @@ impl<Around: HasFront, Deadline, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTime
         self,
         layer: SwitchLayer<User>,
     ) -> ClientBuilder<
-        Outer<Deadline, Bodies, Around::With<Around::Fallback, SwitchLayer<User>, Around::Cache>>,
+        Outer<Bodies, Around::With<Around::Fallback, SwitchLayer<User>, Around::Cache>>,
         Retry,
         Mid,
         Bulkhead,
