@@ -18,6 +18,12 @@ use crate::replay::ByClone;
 pub trait Safe<Req> {
     /// Returns true if `request` has no effect that its caller must know about.
     fn is_safe(&self, request: &Req) -> bool;
+
+    /// Returns false if a safe request must get no fallback after a time limit has ended it.
+    #[doc(hidden)]
+    fn covers_timeouts(&self) -> bool {
+        true
+    }
 }
 
 impl<Req, F: Fn(&Req) -> bool> Safe<Req> for F {

@@ -6,7 +6,7 @@ use tower::layer::util::Identity;
 use crate::breaker::BreakerLayer;
 use crate::context::Ambient;
 use crate::http::{RequestContext, SafeMethods};
-use crate::retry::RetryLayer;
+use crate::retry::{RetryHandle, RetryLayer, UserRules};
 use crate::stack::{ClientBuilder, CopyBody, HasFront, Outer, WithStackRules};
 
 use super::{FallbackLayer, Http, Safe};
@@ -16,6 +16,10 @@ impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
 {
     /// Responds with `answer` while the service is down; see [`fallback`](crate::fallback). It is
     /// the outermost layer, and uses the classifier and the safe requests of the retry layer.
+    ///
+    /// In a plain stack, a failure after which the call may have run gets the fallback only if it
+    /// would be retried. To get the fallback without retries, set `attempts(1)` together with
+    /// [`retry_timeouts(true)`](crate::retry::RetryConfig::retry_timeouts).
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn fallback<Answer>(
         self,
@@ -42,13 +46,37 @@ impl<B, Q> Safe<Request<Q>> for CopyBody<B> {
     }
 }
 
+/// The safe requests of a plain stack: those of the replay rule `R`, if the user has declared that
+/// the stack's calls may run twice.
+#[derive(Clone, Debug)]
+pub struct SafeIfRetried<R> {
+    replay: R,
+    retry: RetryHandle,
+    user_rules: UserRules,
+}
+
+#[diagnostic::do_not_recommend]
+impl<R: Safe<Req>, Req> Safe<Req> for SafeIfRetried<R> {
+    fn is_safe(&self, request: &Req) -> bool {
+        self.retry.declares_safe::<Req>(self.user_rules) && self.replay.is_safe(request)
+    }
+
+    fn covers_timeouts(&self) -> bool {
+        self.retry.declares_timeouts_safe(self.user_rules)
+    }
+}
+
 /// The context of a stack, which shows whether its calls are HTTP.
 pub trait Protocol {
     type Answer<A>;
     /// The safe requests of a stack without a retry layer.
     type Safe: Default;
+    /// The safe requests of a stack whose retry layer has the replay rule `R`.
+    type SafeWith<R>;
 
     fn wrap_fallback<A>(answer: A) -> Self::Answer<A>;
+
+    fn safe_with<K, R: Clone, X>(retry: &RetryLayer<K, R, X>) -> Self::SafeWith<R>;
 }
 
 impl Protocol for Ambient {
@@ -56,32 +84,46 @@ impl Protocol for Ambient {
     /// Defaults to `false`, so no request is safe: a plain client without a retry has calls with
     /// side effects.
     type Safe = bool;
+    type SafeWith<R> = SafeIfRetried<R>;
 
     fn wrap_fallback<A>(answer: A) -> A {
         answer
+    }
+
+    fn safe_with<K, R: Clone, X>(retry: &RetryLayer<K, R, X>) -> SafeIfRetried<R> {
+        SafeIfRetried {
+            replay: retry.replay.clone(),
+            retry: retry.handle(),
+            user_rules: retry.user_rules,
+        }
     }
 }
 
 impl Protocol for RequestContext {
     type Answer<A> = Http<A>;
     type Safe = SafeMethods;
+    type SafeWith<R> = R;
 
     fn wrap_fallback<A>(answer: A) -> Http<A> {
         Http(answer)
+    }
+
+    fn safe_with<K, R: Clone, X>(retry: &RetryLayer<K, R, X>) -> R {
+        retry.replay.clone()
     }
 }
 
 impl<A, K: Clone, R: Clone, X: Protocol, C> WithStackRules<RetryLayer<K, R, X>, C>
     for FallbackLayer<A>
 {
-    type Layer = FallbackLayer<X::Answer<A>, K, R>;
+    type Layer = FallbackLayer<X::Answer<A>, K, X::SafeWith<R>>;
 
     fn with_stack_rules(self, retry: &RetryLayer<K, R, X>, _: &C) -> Self::Layer {
         FallbackLayer {
             shared: self.shared,
             answer: X::wrap_fallback(self.answer),
             classify: retry.classify.clone(),
-            safe: retry.replay.clone(),
+            safe: X::safe_with(retry),
         }
     }
 }

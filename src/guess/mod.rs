@@ -11,6 +11,7 @@
 //!   with side effects, or a new one that sends a request twice, still lets a rejection release its
 //!   idempotency key.
 //! - If neither name of octocrab's body matches, a retry sends an empty body.
+//! - If the name of `Request` no longer matches, a layer from `new` sends a POST again.
 //! - If the text of an error keeps its words and changes its meaning, a POST can be sent again.
 //! - If reqwest stores a credential in a new location, a cache can give one user another user's
 //!   response.
@@ -23,6 +24,7 @@
 //! | the names of tonic's `Channel` and of its error | whether a timeout ends the wait for readiness | only a deadline ends that wait | `type_names`, `tests/grpc/stalled_channel.rs` |
 //! | the name of tonic's `InterceptedService`, which is ready whenever its inner service is | the same, for a channel inside an interceptor | only a deadline ends that wait | `type_names`, `tests/recipes/pages/stalled_channel` |
 //! | the name of `Response` | a warning | the warning is missing | `type_names` |
+//! | **the name of `http`'s `Request`** | whether a retry or hedge layer from `new` repeats a request | it repeats each request | `type_names` |
 //! | the names of the clients' errors | a warning about a missing feature | the warning is missing | `client_errors` |
 //! | the texts of a failed DNS lookup and of reqwest's timeout | a part of a log line | that part is missing | `tests/logs/retries.rs` |
 //! | the names of reqwest's body and URL extension | a warning about redirects | the warning is missing, or false | `tests/cache/redirects.rs` |

@@ -4,9 +4,10 @@
 use tower::layer::util::Identity;
 
 use crate::bulkhead::BulkheadLayer;
+use crate::retry::RetryLayer;
 
 use super::custom_layers::ErrorForm;
-use super::{Front, Outer};
+use super::{Client, Front, Outer};
 
 /// A layer that uses the classifier or other rules of the retry layer `R`: a hedge or a throttle.
 #[diagnostic::on_unimplemented(
@@ -95,5 +96,32 @@ impl<H, X, K, N> WithClassifier<N> for BulkheadLayer<H, X, K> {
 
     fn with_classifier(self, classify: N) -> Self::Layer {
         self.classify(classify)
+    }
+}
+
+/// Layers that run the function of `run_if`. Its predicate is inside the function, where the retry
+/// layer cannot see it.
+pub trait WithPredicate {
+    fn with_predicate(self) -> Self;
+}
+
+impl WithPredicate for Identity {
+    fn with_predicate(self) -> Self {
+        self
+    }
+}
+
+impl<K, R, X> WithPredicate for RetryLayer<K, R, X> {
+    fn with_predicate(self) -> Self {
+        Self::with_predicate(self)
+    }
+}
+
+impl<O, R: WithPredicate, M, K, C, Y, T, I> WithPredicate for Client<O, R, M, K, C, Y, T, I> {
+    fn with_predicate(self) -> Self {
+        Self {
+            retry: self.retry.with_predicate(),
+            ..self
+        }
     }
 }

@@ -1,0 +1,53 @@
+//! Decides whether the user has asked to repeat calls that may have run.
+//!
+//! A plain call does not show whether it is a write. So only the user's rules and settings permit a
+//! second run.
+
+use crate::guess::type_names::is_http_request;
+
+use super::RetryConfig;
+
+/// The rules that the user's code has given to a layer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct UserRules {
+    pub(super) errors: ErrorRule,
+    /// True if a replay rule decides which requests may run twice, as in `http` and `grpc`.
+    pub(crate) has_replay: bool,
+    /// True if `retry_methods` decides that.
+    pub(super) has_methods: bool,
+    /// True if `budget` has replaced the budget of the settings.
+    pub(super) has_budget: bool,
+}
+
+/// The rule that selects the errors to retry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum ErrorRule {
+    #[default]
+    Default,
+    /// From `classify`. It gets every result.
+    Classifier,
+    /// From `retry_if` or `run_if`. It never gets a rejection, such as our timeout.
+    Predicate,
+}
+
+impl UserRules {
+    /// Returns true if the layer may repeat a call that may have run. `has_settings` returns
+    /// whether the layer's settings come from the user.
+    #[inline]
+    pub(super) fn permit_repeat<Req>(self, has_settings: impl FnOnce() -> bool) -> bool {
+        if self.has_replay || self.has_methods || self.errors == ErrorRule::Predicate {
+            return true;
+        }
+        // Neither a setting nor a classifier tells a GET from a POST.
+        !is_http_request::<Req>()
+            && (self.errors == ErrorRule::Classifier || self.has_budget || has_settings())
+    }
+
+    /// Returns true if the layer may retry an attempt that one of our layers has ended.
+    pub(super) fn permit_own_timeout(self, config: &RetryConfig) -> bool {
+        if config.retry_timeouts.is_set() {
+            return *config.retry_timeouts;
+        }
+        self.errors != ErrorRule::Predicate
+    }
+}
