@@ -1,0 +1,134 @@
+//! Classifies the result of an attempt in view of the user's list of statuses, of the earlier
+//! attempts, and of a balancer.
+
+use std::sync::Arc;
+
+use tower::Service;
+
+use crate::classify::{Classify, Failure, Outcome, Pushback};
+use crate::error::{Executed, Kind, StackError};
+use crate::telemetry::Metered as _;
+use crate::transport::raised_status;
+
+use super::retrier::{AttemptResult, Retrier};
+use super::safety::Key;
+
+/// A server checks credentials before the key, so this status hides the first attempt's result.
+const UNAUTHORIZED: u16 = 401;
+
+/// The status of a duplicate request while the first one is still running. The IETF draft for
+/// `Idempotency-Key` sends it without `Retry-After`.
+pub(super) const CONFLICT: u16 = 409;
+
+/// Marks a response that does not show whether an earlier attempt of a keyed write has run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HidesOutcome;
+
+impl<S, Req, K, R, X> Retrier<S, Req, K, R, X>
+where
+    S: Service<Req, Error: StackError>,
+    K: Classify<S::Response, S::Error>,
+{
+    /// Classifies a result. It also counts as a failure if the user has listed its status, if an
+    /// earlier attempt may still run, or if a balancer fails over because of it.
+    #[inline]
+    pub(super) fn outcome(&mut self, result: &mut AttemptResult<S, Req>) -> Outcome {
+        let mut outcome = self.classify.classify(result.as_ref());
+        if self.is_duplicate() && outcome == Outcome::Success {
+            outcome = self.outcome_of_duplicate(result);
+        }
+        if let Some(statuses) = self.guard.shared().lists.statuses() {
+            outcome = self.apply_status_list(outcome, result, statuses);
+        }
+        let status = || self.classify.response_status(result.as_ref().ok()?);
+        self.tried.apply_failover(outcome, status)
+    }
+
+    /// Replaces a raised status that hides the result of an earlier attempt. An error cannot carry
+    /// the mark [`HidesOutcome`], so it becomes a rejection.
+    pub(super) fn reveal_unknown_outcome(&self, error: S::Error) -> S::Error {
+        let hides_outcome = matches!(self.raised_status(&error), Some(UNAUTHORIZED | CONFLICT));
+        if !(self.is_duplicate() && hides_outcome) {
+            return error;
+        }
+        let calls = self.guard.shared().calls();
+        let rejection = calls.rejection(Kind::OutcomeUnknown, Executed::Unknown);
+        match self.classify.box_client_error(error) {
+            Ok(error) => rejection.with_source(Arc::from(error)).into(),
+            Err(_) => rejection.into(),
+        }
+    }
+
+    /// Returns true if the request has a key, and an earlier attempt may have run.
+    #[inline]
+    fn is_duplicate(&self) -> bool {
+        self.key == Key::Accepted && self.state.may_have_run()
+    }
+
+    /// Returns the outcome of a duplicate request whose result the classifier has accepted.
+    #[cold]
+    fn outcome_of_duplicate(&self, result: &mut AttemptResult<S, Req>) -> Outcome {
+        let Some(status @ (UNAUTHORIZED | CONFLICT)) = self.status(result) else {
+            return Outcome::Success;
+        };
+        // A replay is the real result of the first attempt, and forbids a retry.
+        let failure = self.failure_if_listed(result, &[status]);
+        let Some(failure) = failure.filter(|it| it.requested_pushback() != Pushback::Never) else {
+            return Outcome::Success;
+        };
+        if let Ok(response) = result {
+            self.classify.note(response, HidesOutcome);
+        }
+        match status {
+            CONFLICT => Outcome::Failure(failure),
+            _ => Outcome::Success,
+        }
+    }
+
+    /// Makes a result a transient failure if its status is in the user's list.
+    fn apply_status_list(
+        &self,
+        outcome: Outcome,
+        result: &AttemptResult<S, Req>,
+        statuses: &[u16],
+    ) -> Outcome {
+        match (outcome, self.failure_if_listed(result, statuses)) {
+            (Outcome::Failure(failure), Some(_)) if failure.is_transient() => outcome,
+            (_, Some(listed)) => Outcome::Failure(listed),
+            // The list filters failures by their status. Two failures of `ByCode` have no status,
+            // so it is added here.
+            (Outcome::Failure(failure), None) if failure.code().is_none() => {
+                let status = self.status(result);
+                Outcome::Failure(status.map_or(failure, |status| failure.with_code(status)))
+            }
+            (_, None) => outcome,
+        }
+    }
+
+    fn failure_if_listed(
+        &self,
+        result: &AttemptResult<S, Req>,
+        statuses: &[u16],
+    ) -> Option<Failure> {
+        match result {
+            Ok(response) => self.classify.failure_if_listed(response, statuses),
+            Err(error) => {
+                let status = self
+                    .raised_status(error)
+                    .filter(|it| statuses.contains(it))?;
+                Some(Failure::transient().with_counted(false).with_code(status))
+            }
+        }
+    }
+
+    fn status(&self, result: &AttemptResult<S, Req>) -> Option<u16> {
+        match result {
+            Ok(response) => self.classify.response_status(response),
+            Err(error) => self.raised_status(error),
+        }
+    }
+
+    fn raised_status(&self, error: &S::Error) -> Option<u16> {
+        raised_status(self.classify.read_client_error(error)?)
+    }
+}
