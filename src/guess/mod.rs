@@ -20,6 +20,7 @@
 //! | Guess | It decides | If it no longer matches | Test |
 //! |---|---|---|---|
 //! | **the names of tower's and tower-http's layers** | whether a rejection releases an idempotency key | the key stays claimed | `type_names` |
+//! | **the name of tower-http's `FollowRedirect`** | whether a failed connection proves that a POST did not run | the POST is sent again | `tests/transport` |
 //! | **the name of octocrab's body** | whether a clone is a whole request | the body's public name still matches | `tests/sdks/tests` |
 //! | the names of tonic's `Channel` and of its error | whether a timeout ends the wait for readiness | only a deadline ends that wait | `type_names`, `tests/grpc/stalled_channel.rs` |
 //! | the name of tonic's `InterceptedService`, which is ready whenever its inner service is | the same, for a channel inside an interceptor | only a deadline ends that wait | `type_names`, `tests/recipes/pages/stalled_channel` |

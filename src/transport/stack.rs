@@ -9,6 +9,7 @@ use tower::load_shed::error::Overloaded;
 
 use crate::classify::{self, Declined, Failure, Outcome};
 use crate::error::{Error, Executed, StackError};
+use crate::guess::type_names::follows_redirects;
 
 use super::{clients, outcome};
 
@@ -42,6 +43,19 @@ fn of_last_request(outcome: Outcome) -> Outcome {
             )
         }
         other => other,
+    }
+}
+
+/// Removes the proof that a request was not sent from an error of `S`, if `S` follows redirects.
+pub(crate) fn behind_redirects<S, T, E: StackError>(
+    failure: Failure,
+    result: &Result<T, E>,
+) -> Failure {
+    match result {
+        Err(error) if follows_redirects::<S>() && error.rejection().is_none() => {
+            failure.with_executed(Executed::Unknown)
+        }
+        _ => failure,
     }
 }
 
