@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tower::Service;
 
 use crate::classify::{Classify, Failure, Outcome, Pushback};
-use crate::error::{Executed, Kind, StackError};
+use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::telemetry::Metered as _;
 use crate::transport::raised_status;
 
@@ -51,12 +51,18 @@ where
         if !(self.is_duplicate() && hides_outcome) {
             return error;
         }
-        let calls = self.guard.shared().calls();
-        let rejection = calls.rejection(Kind::OutcomeUnknown, Executed::Unknown);
+        let rejection = self.unknown_outcome();
         match self.classify.box_client_error(error) {
             Ok(error) => rejection.with_source(Arc::from(error)).into(),
             Err(_) => rejection.into(),
         }
+    }
+
+    /// Returns the rejection for a keyed write whose earlier attempt may have run.
+    #[cold]
+    pub(super) fn unknown_outcome(&self) -> Rejection {
+        let calls = self.guard.shared().calls();
+        calls.rejection(Kind::OutcomeUnknown, Executed::Unknown)
     }
 
     /// Returns true if the request has a key, and an earlier attempt may have run.
