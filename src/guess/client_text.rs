@@ -35,6 +35,10 @@ impl ClientText {
         HeaderValue::from_str(value).ok()
     }
 
+    pub(crate) fn has_cookie_store(&self) -> bool {
+        self.0.contains("cookie_store: ")
+    }
+
     pub(crate) fn has_authorization(&self) -> bool {
         self.0.contains(r#""authorization": "#)
     }
@@ -60,15 +64,6 @@ impl ClientText {
             && depth == 0
     }
 
-    /// Returns true if the `Debug` text shows each default header as a quoted name and a quoted
-    /// value.
-    pub(crate) fn shows_all_headers(&self) -> bool {
-        let fields = self.fields().unwrap_or_default();
-        let headers = fields.split_once("default_headers: {");
-        let headers = headers.and_then(|(_, rest)| rest.split_once('}'));
-        headers.is_some_and(|(headers, _)| headers.chars().all(|letter| ":, ".contains(letter)))
-    }
-
     /// Returns the text of the client's fields, with all quoted strings removed.
     fn fields(&self) -> Option<String> {
         let fields = self.0.strip_prefix("Client { ")?.strip_suffix(" }")?;
@@ -88,10 +83,6 @@ mod tests {
         ClientText(text.to_owned()).has_only_known_fields()
     }
 
-    fn shows_all_headers(text: &str) -> bool {
-        ClientText(text.to_owned()).shows_all_headers()
-    }
-
     const PLAIN_CLIENT_TEXT: &str = concat!(
         "Client { accepts: Accepts, proxies: [Matcher { a: 1, b: 2 }], referer: true, ",
         r#"default_headers: {"accept": "*/*", "a": "}, b: {"} }"#
@@ -100,7 +91,7 @@ mod tests {
     #[test]
     fn real_client_shows_its_default_headers() {
         let plain = ClientText::of(&reqwest::Client::new());
-        assert!(plain.has_only_known_fields() && plain.shows_all_headers());
+        assert!(plain.has_only_known_fields() && !plain.has_cookie_store());
         assert!(!plain.has_authorization());
 
         let (user, mut secret) = (HeaderValue::from(7), HeaderValue::from(8));
@@ -109,12 +100,12 @@ mod tests {
         let client = reqwest::Client::builder().default_headers(headers.into_iter().collect());
         let text = ClientText::of(&client.build().unwrap());
         assert_eq!(text.default_header(&FROM), Some(user));
-        assert!(text.has_authorization() && !text.shows_all_headers());
+        assert!(text.has_authorization());
     }
 
     #[test]
     fn debug_text_of_a_plain_client_has_only_known_fields() {
-        assert!(has_only_known_fields(PLAIN_CLIENT_TEXT) && shows_all_headers(PLAIN_CLIENT_TEXT));
+        assert!(has_only_known_fields(PLAIN_CLIENT_TEXT));
     }
 
     #[test]
@@ -128,19 +119,9 @@ mod tests {
     }
 
     #[test]
-    fn redacted_or_escaped_header_value_is_not_counted_as_shown() {
-        for value in ["Sensitive", "<redacted>", "..", r#""a\""#] {
-            assert!(!shows_all_headers(
-                &PLAIN_CLIENT_TEXT.replace(r#""*/*""#, value)
-            ));
-        }
-        assert!(!shows_all_headers("Client { accepts: Accepts }"));
-    }
-
-    #[test]
     fn debug_text_of_another_form_is_not_recognised() {
         for text in ["", "Client", "Client { .. }", "Client { accepts: [, a: 1 }"] {
-            assert!(!has_only_known_fields(text) && !shows_all_headers(text));
+            assert!(!has_only_known_fields(text));
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The rules of RFC 9111 for the cache.
 
 mod directives;
+mod empty_body;
 mod exchange;
 mod identity;
 mod request;
