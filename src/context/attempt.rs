@@ -3,11 +3,13 @@
 use crate::classify::Failure;
 
 /// Identifies one attempt of a retried call, for inner layers and the called service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Eq)]
 pub struct Attempt {
     number: u32,
     max: u32,
     previous: Option<Failure>,
+    /// True if the request is safe to run twice.
+    is_safe: bool,
 }
 
 impl Attempt {
@@ -17,6 +19,7 @@ impl Attempt {
             number: 1,
             max,
             previous: None,
+            is_safe: false,
         }
     }
 
@@ -25,8 +28,8 @@ impl Attempt {
     pub const fn next(self, previous: Failure) -> Self {
         Self {
             number: self.number.saturating_add(1),
-            max: self.max,
             previous: Some(previous),
+            ..self
         }
     }
 
@@ -54,5 +57,22 @@ impl Attempt {
     /// Returns the failure of the previous attempt.
     pub const fn previous(self) -> Option<Failure> {
         self.previous
+    }
+
+    pub(crate) const fn with_safety(self, is_safe: bool) -> Self {
+        Self { is_safe, ..self }
+    }
+
+    /// Returns true if a retry follows a transient failure, as long as time and budget allow it.
+    pub(crate) const fn expects_retry(self) -> bool {
+        self.is_safe && !self.is_last()
+    }
+}
+
+/// Compares only the fields that a caller can set, so that an attempt equals the one that a caller
+/// builds.
+impl PartialEq for Attempt {
+    fn eq(&self, other: &Self) -> bool {
+        (self.number, self.max, self.previous) == (other.number, other.max, other.previous)
     }
 }
