@@ -18,6 +18,7 @@ mod plan;
 mod reader;
 mod report;
 mod section;
+mod shared_layers;
 mod sources;
 mod tables;
 mod text;
