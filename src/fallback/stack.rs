@@ -6,7 +6,7 @@ use tower::layer::util::Identity;
 use crate::breaker::BreakerLayer;
 use crate::context::Ambient;
 use crate::http::{RequestContext, SafeMethods};
-use crate::retry::{RetryHandle, RetryLayer, UserRules};
+use crate::retry::{Declared, RetryHandle, RetryLayer, UserRules};
 use crate::stack::{ClientBuilder, CopyBody, HasFront, Outer, WithStackRules};
 
 use super::{FallbackLayer, Http, Safe};
@@ -58,11 +58,12 @@ pub struct SafeIfRetried<R> {
 #[diagnostic::do_not_recommend]
 impl<R: Safe<Req>, Req> Safe<Req> for SafeIfRetried<R> {
     fn is_safe(&self, request: &Req) -> bool {
-        self.retry.declares_safe::<Req>(self.user_rules) && self.replay.is_safe(request)
+        self.retry.declared::<Req>(self.user_rules) != Declared::Nothing
+            && self.replay.is_safe(request)
     }
 
     fn covers_timeouts(&self) -> bool {
-        self.retry.declares_timeouts_safe(self.user_rules)
+        self.retry.declared::<Req>(self.user_rules) == Declared::ErrorsAndTimeouts
     }
 }
 

@@ -30,7 +30,30 @@ pub(super) enum ErrorRule {
     Predicate,
 }
 
+/// The failures of a plain call after which the user accepts a second run. A fallback may hide only
+/// these.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Declared {
+    Nothing,
+    Errors,
+    ErrorsAndTimeouts,
+}
+
 impl UserRules {
+    /// Returns the declaration of these rules and of `config`. A single attempt declares nothing.
+    pub(super) fn declared<Req>(self, config: &RetryConfig) -> Declared {
+        let has_retries = config.enabled && *config.attempts > 1;
+        let accepts_timeouts = config.retry_timeouts.is_set() && *config.retry_timeouts;
+        let is_declared = has_retries || accepts_timeouts || self.has_replay;
+        if !(is_declared && self.permit_repeat::<Req>(|| config.is_chosen())) {
+            Declared::Nothing
+        } else if self.permit_own_timeout(config) {
+            Declared::ErrorsAndTimeouts
+        } else {
+            Declared::Errors
+        }
+    }
+
     /// Returns true if the layer may repeat a call that may have run. `has_settings` returns
     /// whether the layer's settings come from the user.
     #[inline]
