@@ -5,7 +5,7 @@
 //! 3. The result of an unsafe request is replaced only if no attempt can have run.
 
 use crate::classify::Outcome;
-use crate::error::{Executed, Rejection};
+use crate::error::{Executed, Kind, Rejection};
 use crate::replay::ByClone;
 
 /// Decides whether a fallback may respond to a request that may have run.
@@ -19,10 +19,33 @@ pub trait Safe<Req> {
     /// Returns true if `request` has no effect that its caller must know about.
     fn is_safe(&self, request: &Req) -> bool;
 
-    /// Returns false if a safe request must get no fallback after a time limit has ended it.
+    /// Returns the failures after which a safe request that may have run gets the fallback.
     #[doc(hidden)]
-    fn covers_timeouts(&self) -> bool {
-        true
+    fn coverage(&self) -> Coverage {
+        Coverage::All
+    }
+}
+
+/// The failures that a fallback may hide.
+#[derive(Clone, Copy, Debug)]
+pub enum Coverage {
+    All,
+    /// All but those that the classifier calls permanent.
+    Transient,
+    /// The same, without the calls that a time limit has ended.
+    TransientErrors,
+}
+
+impl Coverage {
+    pub(super) fn includes(self, outcome: Outcome, rejection: Option<&Rejection>) -> bool {
+        let is_permanent = outcome.failure().is_some_and(|it| !it.is_transient());
+        let kind = rejection.map(Rejection::kind);
+        let has_timed_out = matches!(kind, Some(Kind::Timeout | Kind::DeadlineExceeded));
+        match self {
+            Self::All => true,
+            Self::Transient => !is_permanent,
+            Self::TransientErrors => !is_permanent && !has_timed_out,
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use crate::http::{RequestContext, SafeMethods};
 use crate::retry::{Declared, RetryHandle, RetryLayer, UserRules};
 use crate::stack::{ClientBuilder, CopyBody, HasFront, Outer, WithStackRules};
 
+use super::policy::Coverage;
 use super::{FallbackLayer, Http, Safe};
 
 impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
@@ -62,8 +63,12 @@ impl<R: Safe<Req>, Req> Safe<Req> for SafeIfRetried<R> {
             && self.replay.is_safe(request)
     }
 
-    fn covers_timeouts(&self) -> bool {
-        self.retry.declared::<Req>(self.user_rules) == Declared::ErrorsAndTimeouts
+    fn coverage(&self) -> Coverage {
+        match self.retry.declared::<Req>(self.user_rules) {
+            Declared::Nothing | Declared::Errors => Coverage::TransientErrors,
+            Declared::ErrorsAndTimeouts => Coverage::Transient,
+            Declared::Everything => Coverage::All,
+        }
     }
 }
 

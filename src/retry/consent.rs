@@ -35,8 +35,11 @@ pub(super) enum ErrorRule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Declared {
     Nothing,
+    /// The errors that are retried.
     Errors,
     ErrorsAndTimeouts,
+    /// `retry_timeouts(true)` or a replay rule has declared the call itself safe to run twice.
+    Everything,
 }
 
 impl UserRules {
@@ -47,10 +50,12 @@ impl UserRules {
         let is_declared = has_retries || accepts_timeouts || self.has_replay;
         if !(is_declared && self.permit_repeat::<Req>(|| config.is_chosen())) {
             Declared::Nothing
-        } else if self.permit_own_timeout(config) {
-            Declared::ErrorsAndTimeouts
-        } else {
+        } else if !self.permit_own_timeout(config) {
             Declared::Errors
+        } else if accepts_timeouts || self.has_replay {
+            Declared::Everything
+        } else {
+            Declared::ErrorsAndTimeouts
         }
     }
 
