@@ -6,7 +6,9 @@ use std::sync::Arc;
 use tower::Service;
 
 use crate::classify::{Classify, Failure, Outcome, Pushback};
+use crate::context::CallContext;
 use crate::error::{Executed, Kind, Rejection, StackError};
+use crate::replay::Replay;
 use crate::telemetry::Metered as _;
 use crate::transport::raised_status;
 
@@ -26,15 +28,17 @@ pub(crate) struct HidesOutcome;
 
 impl<S, Req, K, R, X> Retrier<S, Req, K, R, X>
 where
-    S: Service<Req, Error: StackError>,
+    S: Service<Req, Error: StackError> + Clone,
     K: Classify<S::Response, S::Error>,
+    R: Replay<Req>,
+    X: CallContext<Req>,
 {
     /// Classifies a result. It also counts as a failure if the user has listed its status, if an
     /// earlier attempt may still run, or if a balancer fails over because of it.
     #[inline]
     pub(super) fn outcome(&mut self, result: &mut AttemptResult<S, Req>) -> Outcome {
         let mut outcome = self.classify.classify(result.as_ref());
-        if self.is_duplicate() && outcome == Outcome::Success {
+        if (self.is_duplicate() || result.is_err()) && outcome == Outcome::Success {
             outcome = self.outcome_of_duplicate(result);
         }
         if let Some(statuses) = self.guard.shared().lists.statuses() {
@@ -47,8 +51,7 @@ where
     /// Replaces a raised status that hides the result of an earlier attempt. An error cannot carry
     /// the mark [`HidesOutcome`], so it becomes a rejection.
     pub(super) fn reveal_unknown_outcome(&self, error: S::Error) -> S::Error {
-        let hides_outcome = matches!(self.raised_status(&error), Some(UNAUTHORIZED | CONFLICT));
-        if !(self.is_duplicate() && hides_outcome) {
+        if !self.may_hide_outcome(self.raised_status(&error), true) {
             return error;
         }
         let rejection = self.unknown_outcome();
@@ -71,10 +74,25 @@ where
         self.key == Key::Accepted && self.state.may_have_run()
     }
 
-    /// Returns the outcome of a duplicate request whose result the classifier has accepted.
+    /// Returns true if `status` may stand in place of the result of an earlier request.
+    fn may_hide_outcome(&self, status: Option<u16>, is_raised: bool) -> bool {
+        match status {
+            // Only the headers show a duplicate of an earlier call, and the error has lost them.
+            Some(CONFLICT) if is_raised => matches!(self.key, Key::Accepted | Key::Received),
+            Some(CONFLICT | UNAUTHORIZED) => self.is_duplicate(),
+            _ => false,
+        }
+    }
+
+    /// Returns the outcome of a result that the classifier has accepted, if the request can be a
+    /// duplicate.
     #[cold]
-    fn outcome_of_duplicate(&self, result: &mut AttemptResult<S, Req>) -> Outcome {
-        let Some(status @ (UNAUTHORIZED | CONFLICT)) = self.status(result) else {
+    fn outcome_of_duplicate(&mut self, result: &mut AttemptResult<S, Req>) -> Outcome {
+        if let Some(copy) = &self.copy {
+            self.key = self.safety_rules().key_of(copy, false);
+        }
+        let status = self.status(result);
+        let Some(status) = status.filter(|_| self.may_hide_outcome(status, result.is_err())) else {
             return Outcome::Success;
         };
         // A replay is the real result of the first attempt, and forbids a retry.
