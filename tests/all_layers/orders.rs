@@ -25,7 +25,6 @@ use tower::{Layer as _, ServiceExt as _};
 use crate::support::{Events, MS, SECOND};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
-const WARNING: &str = "can run a handler twice for one key";
 /// The failures that open the circuit. They are few, so that the test is quick, but more than the
 /// other laws cause.
 const OUTAGE_CALLS: Option<NonZeroU32> = NonZeroU32::new(7);
@@ -227,35 +226,26 @@ impl Server {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn with_ignore_keys_every_order_follows_every_law() {
-    let events = Events::capture();
+async fn assert_every_order_follows_every_law(ignores_keys: bool) {
     for order in orders() {
-        let server = Server::new(&order, true);
+        let events = Events::capture();
+        let server = Server::new(&order, ignores_keys);
         for law in LAWS {
             assert!(server.follows(law).await, "{order:?} breaks {law:?}");
         }
+        // The last law opens the circuit, which is the only event to warn of.
+        let mut warnings = events.warnings_with("");
+        warnings.retain(|warning| !warning.contains("layer=breaker"));
+        assert_eq!(warnings, [""; 0], "{order:?}");
     }
-    assert_eq!(events.warnings_with(WARNING), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn by_default_an_order_warns_at_once_or_follows_every_law() {
-    let [healthy_law, other_laws @ ..] = LAWS;
-    let mut warned = 0;
-    for order in orders() {
-        let events = Events::capture();
-        let server = Server::new(&order, false);
-        assert!(server.follows(healthy_law).await, "{order:?}");
-        if events.warnings_with(WARNING).is_empty() {
-            for law in other_laws {
-                assert!(server.follows(law).await, "{order:?} breaks {law:?}");
-            }
-        } else {
-            warned += 1;
-            let is_safe = server.follows(Law::FailingKeyedPostRunsOnce).await;
-            assert!(!is_safe, "{order:?} warns without a reason");
-        }
-    }
-    assert_eq!(warned, 360);
+async fn every_order_follows_every_law_without_a_warning() {
+    assert_every_order_follows_every_law(false).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_ignore_keys_every_order_follows_every_law() {
+    assert_every_order_follows_every_law(true).await;
 }
