@@ -128,7 +128,7 @@ async fn text_of_another_services_error_is_not_logged() {
 #[tokio::test(start_paused = true)]
 async fn function_stack_logs_no_row_and_no_private_type() {
     let events = Events::capture();
-    let stack = FunctionStack::from(Stack::plain_client(name()).build().unwrap());
+    let stack: FunctionStack = Stack::plain_client(name()).retry(3).build().unwrap().into();
     for _ in 0..30 {
         let call = stack.run(async || Err::<(), _>(io::Error::other("a secret row")));
         call.await.unwrap_err();

@@ -40,7 +40,7 @@ async fn retry_gets_the_connection_that_the_last_error_held() {
         }
         Ok(Attempt::current().unwrap().number())
     };
-    let stack: FunctionStack = Stack::plain_client("db").build().unwrap().into();
+    let stack: FunctionStack = Stack::plain_client("db").retry(3).build().unwrap().into();
     assert_eq!(stack.run(query).await.unwrap(), 2);
 }
 

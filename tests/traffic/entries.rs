@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use hyper_util::client::legacy::connect::HttpConnector;
 use mainstay::deadline::{DeadlineClientConfig, DeadlineClientLayer};
+use mainstay::retry::{ByClone, RetryConfig};
 use mainstay::stack::{CallError, PlainClient, StackLayer};
 use mainstay::{Rejection, Rng};
 use reqwest_middleware::{ClientBuilder, Error, Middleware, Next};
@@ -159,7 +160,10 @@ async fn function(remote: Remote, request: Request) -> Result<Response, Failed> 
 
 fn plain(remote: Remote, rng: Rng) -> (Remote, StackLayer<PlainClient>) {
     let remote = tower::Layer::layer(&deadline_header(), remote).boxed_clone();
-    (remote, seeded!(plain_client, rng).build().unwrap())
+    let reads = RetryConfig::default().retry_timeouts(true);
+    let stack = seeded!(plain_client, rng).retry(reads);
+    let stack = stack.map_retry(|retry| retry.replay(ByClone));
+    (remote, stack.build().unwrap())
 }
 
 fn through_run_if(remote: Remote, rng: Rng) -> Remote {

@@ -63,7 +63,7 @@ pub(crate) const THROTTLE: Client = client!(|stack| stack.throttle(ThrottleConfi
 
 /// [`RECOMMENDED`] with a fallback that responds with 200.
 pub(crate) const FALLBACK: Client =
-    client!(|stack| { stack.fallback(fallback::value(Response::new(""))) });
+    client!(|stack| stack.fallback(fallback::from_fn(|_| Some(Response::new("")))));
 
 /// [`RECOMMENDED`] with `retry_timeouts(false)`.
 pub(crate) const NO_RETRY_OF_TIMEOUTS: Client =
