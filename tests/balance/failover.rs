@@ -109,9 +109,10 @@ async fn listed_status_after_a_redirect_moves_no_post() -> Result<(), BoxError> 
 #[tokio::test(start_paused = true)]
 async fn listed_status_inside_a_closure_does_not_repeat_it() {
     let fleet = Fleet::new([Act::Status(402), WORKS]);
-    let (pool, outer) = (listing(fleet.tiers(1)), Stack::plain_client("job").build());
+    let pool = listing(fleet.tiers(1));
+    let outer = Stack::plain_client("job").retry(3).build().unwrap();
     let call = || pool.clone().oneshot(Request::new(String::new()));
-    assert_eq!(outer.unwrap().run(call).await.unwrap().status(), 402);
+    assert_eq!(outer.run(call).await.unwrap().status(), 402);
 }
 
 #[tokio::test(start_paused = true)]

@@ -63,7 +63,7 @@ async fn extra_probe_runs_beside_a_hung_probe_p1() {
 
 #[tokio::test(start_paused = true)]
 async fn stack_inside_itself_closes_its_circuit() {
-    let db: FunctionStack = Stack::plain_client("db").build().unwrap().into();
+    let db: FunctionStack = Stack::plain_client("db").retry(3).build().unwrap().into();
     let began = Instant::now();
     let query = || async {
         if began.elapsed() < 10 * SECOND {

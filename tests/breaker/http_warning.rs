@@ -21,7 +21,7 @@ async fn assert_warns_once<Res>(name: &str, result: fn() -> Result<Res, BoxError
     let mut warnings = events.lines();
     warnings.retain(|line| line.level == Level::WARN);
     assert_eq!(warnings.len(), 1, "{warnings:?}");
-    for word in ["`http`", "`grpc`", "POST"] {
+    for word in ["`::http`", "`::grpc`", "as a success"] {
         assert!(warnings[0].fields.contains(word), "{warnings:?}");
     }
 }

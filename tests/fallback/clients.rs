@@ -177,8 +177,9 @@ fn ending_with(code: Code) -> Bytes {
 async fn tonic_gets_a_message_in_place_of_a_failure() -> Result<(), BoxError> {
     let chaos = ChaosLayer::new("kit", ChaosConfig::default())?;
     let switch = Switch::new("kit", true);
+    let spare = fallback::from_fn(|_| Some(fallback::grpc_response("spare")));
     let stack = Stack::tonic_client("kit", IdempotentMethods::new([GET])?)
-        .fallback(fallback::value(fallback::grpc_response("spare")))
+        .fallback(spare)
         .switch(switch.layer())
         .chaos(chaos.clone());
     let mut client = KitClient::new(stack.build()?.service(failing()));

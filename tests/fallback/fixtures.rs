@@ -97,8 +97,9 @@ pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
+/// Returns a fallback that may respond to writes too, unlike a fixed value.
 pub(crate) fn spare() -> FromFn<Response<&'static str>> {
-    fallback::value(Response::new("spare"))
+    fallback::from_fn(|_| Some(Response::new("spare")))
 }
 
 /// A client with a fallback, a switch and a chaos layer, whose requests name their user in

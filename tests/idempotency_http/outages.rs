@@ -226,7 +226,7 @@ async fn generated_key_is_retried_inside_another_stack() {
     let runs = RunCounter::default();
     let charges = runs.clone();
     let bank = http_client(post(async move || charges.count_run().to_string()), true);
-    let checkout = Stack::plain_client("checkout").build().unwrap();
+    let checkout = Stack::plain_client("checkout").retry(3).build().unwrap();
     let charge = || async { Ok::<_, BoxError>(bank.clone().oneshot(payment()).await?) };
     let response = checkout.run(charge).await.unwrap();
     assert_eq!((response.status(), runs.count()), (StatusCode::OK, 1));
@@ -241,7 +241,7 @@ async fn key_of_the_caller_leaves_retries_to_the_outer_stack() {
         counted.count_run();
         std::future::ready(Err::<Response<String>, _>(io::Error::other("reset")))
     }));
-    let checkout = Stack::plain_client("checkout").build().unwrap();
+    let checkout = Stack::plain_client("checkout").retry(3).build().unwrap();
     let charge = || {
         calls.count_run();
         let request = Request::post("/").header("idempotency-key", "order-7");

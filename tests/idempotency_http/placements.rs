@@ -16,7 +16,7 @@ use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::http::{ReadBody, RecordResponse, RespondLayer, ResultPolicy, Verdict, route};
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer};
 use mainstay::rate::RateLayer;
-use mainstay::retry::{RetryConfig, RetryLayer};
+use mainstay::retry::RetryLayer;
 use mainstay::stack::Stack;
 use mainstay::{Executed, Kind, Rate, Rejection, error, grpc};
 use tokio::time::sleep;
@@ -233,7 +233,7 @@ async fn rejected_retry_keeps_the_key_despite_a_declaration() {
             charges.count_run();
             StatusCode::BAD_GATEWAY
         });
-        let retry = RetryLayer::http("again", RetryConfig::default().attempts(2)).unwrap();
+        let retry = RetryLayer::http("again", 2).unwrap().trust_keys();
         let limit = RateLayer::http("limit", Rate::per_minute(1)).unwrap();
         let once = layer().single_tenant().trust_rejections();
         let keyed = (

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
-use mainstay::retry::RetryLayer;
+use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::Stack;
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Error, Executed, Kind, Rejection, StackError};
@@ -82,11 +82,11 @@ fn db<E: 'static>(convert: fn(DbError) -> E) -> (Db<E>, Arc<AtomicU32>) {
     (Db::new(service), attempts)
 }
 
-/// Returns a retry, a breaker that opens after six consecutive failures, and a timeout.
+/// Returns a retry for reads, a breaker that opens after six consecutive failures, and a timeout.
 fn layers() -> (RetryLayer, BreakerLayer, TimeoutLayer) {
     let config = BreakerConfig::textbook(60 * SECOND).consecutive_failures(NonZeroU32::new(6));
     (
-        RetryLayer::new("db", 3).unwrap(),
+        RetryLayer::new("db", RetryConfig::from(3).retry_timeouts(true)).unwrap(),
         BreakerLayer::new("db", config).unwrap(),
         TimeoutLayer::new("db", SECOND).unwrap(),
     )

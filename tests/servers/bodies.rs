@@ -1,8 +1,8 @@
 //! Request bodies that stall or trickle.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
@@ -168,12 +168,21 @@ async fn idempotency_is_inside_the_other_layers_and_has_a_handle() {
     assert_eq!(runs.load(Ordering::SeqCst), 1);
 }
 
-#[test]
-fn second_layer_around_the_handler_logs_a_warning() {
+#[tokio::test(start_paused = true)]
+async fn second_layer_around_the_handler_goes_inside_the_first() {
     let events = Events::capture();
-    let warnings = || events.fields().join("").matches("around_handler").count();
-    let stack = Stack::server("api").around_handler(MapRequestLayer::new(()));
-    assert_eq!(warnings(), 0);
-    drop(stack.around_handler(MapRequestLayer::new(())));
-    assert_eq!(warnings(), 1);
+    let order = Arc::new(Mutex::new(Vec::new()));
+    let records = |name: &'static str| {
+        let order = Arc::clone(&order);
+        MapRequestLayer::new(move |request: Request| {
+            order.lock().unwrap().push(name);
+            request
+        })
+    };
+    let stack = Stack::server("api").around_handler(records("first"));
+    let stack = stack.around_handler(records("second")).build().unwrap();
+    let app = Router::new().route("/", post(async || ())).layer(stack);
+    assert_eq!(status(&app, upload("/", &[])).await, 200);
+    assert_eq!(*order.lock().unwrap(), ["first", "second"]);
+    assert_eq!(events.warnings_with(""), [""; 0]);
 }

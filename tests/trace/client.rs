@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay::retry::{RetryConfig, RetryLayer};
+use mainstay::retry::{ByClone, RetryConfig, RetryLayer};
 use mainstay::trace::{
     Always, Baggage, Never, NormalizeTraceLayer, TraceClientLayer, TraceContext, Writer,
 };
@@ -61,7 +61,7 @@ async fn each_retry_attempt_has_its_own_span_id() {
         .base_delay(Duration::from_millis(1));
     let stack = ServiceBuilder::new()
         .layer(TraceServerLayer::new("api"))
-        .layer(RetryLayer::new("peer", retry).unwrap())
+        .layer(RetryLayer::new("peer", retry).unwrap().replay(ByClone))
         .layer(client());
     let callee = Callee::failing(2);
     let service = stack.service(callee.clone());
@@ -83,7 +83,7 @@ async fn trace_started_outside_the_retry_covers_all_attempts() {
     let retry = RetryConfig::default()
         .attempts(2)
         .base_delay(Duration::from_millis(1));
-    let retry = RetryLayer::new("peer", retry).unwrap();
+    let retry = RetryLayer::new("peer", retry).unwrap().replay(ByClone);
     let callee = Callee::failing(1);
     let stack = ServiceBuilder::new().layer(retry).layer(client());
     let service = stack.service(callee.clone());
