@@ -1,0 +1,86 @@
+//! A 409 or 401 for a duplicate request does not show whether the first attempt has run.
+
+use http::Request;
+use mainstay::Executed;
+use mainstay::stack::{Outage as _, Stack};
+use tower::ServiceExt as _;
+
+use crate::backend::Step::{Hangs, LosesResponse, Refuses, Replays, Responds, Succeeds};
+use crate::backend::{Backend, READ, Step, WRITE, keyed};
+use crate::clients::{
+    at, chain, client, for_reqwest, http_stack, send_with, transport, without_network,
+};
+
+/// The status of a response, and its `outage()`.
+type End = (u16, Option<Executed>);
+
+const UNKNOWN: Option<Executed> = Some(Executed::Unknown);
+
+/// The steps of a keyed write, the number of its attempts, and its end.
+const CASES: [(&[Step], usize, End); 8] = [
+    (&[LosesResponse, Responds(409)], 3, (409, UNKNOWN)),
+    (&[Responds(502), Responds(409)], 3, (409, UNKNOWN)),
+    (&[LosesResponse, Responds(409), Succeeds], 3, (200, None)),
+    (&[LosesResponse, Responds(401)], 2, (401, UNKNOWN)),
+    // A replay is the result of the first attempt.
+    (&[LosesResponse, Replays(409)], 2, (409, None)),
+    (&[LosesResponse, Replays(401)], 2, (401, None)),
+    // Without an earlier attempt, the status means what it says.
+    (&[Responds(409)], 1, (409, None)),
+    (&[Responds(401)], 1, (401, None)),
+];
+
+async fn assert_cases(send: impl AsyncFn(&Backend, Request<String>) -> End) {
+    for (steps, attempts, end) in CASES {
+        let backend = Backend::new(steps);
+        assert_eq!(send(&backend, keyed(WRITE.http())).await, end, "{steps:?}");
+        assert_eq!(backend.attempts().len(), attempts, "{steps:?}");
+    }
+}
+
+async fn through_tower(backend: &Backend, request: Request<String>) -> End {
+    let client = client(http_stack(), transport(backend));
+    let result = client.oneshot(request).await;
+    let outage = result.outage();
+    (result.unwrap().status().as_u16(), outage)
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_of_a_duplicate_is_an_outage_for_tower() {
+    assert_cases(through_tower).await;
+    let backend = Backend::new(&[Hangs, Responds(409)]);
+    let end = through_tower(&backend, keyed(WRITE.http())).await;
+    assert_eq!(end, (409, UNKNOWN));
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_of_a_duplicate_is_an_outage_for_the_middleware() {
+    assert_cases(async |backend, request| {
+        let client = chain().with(for_reqwest(http_stack()));
+        let client = client.with(without_network(backend)).build();
+        let result = client.execute(request.try_into().unwrap()).await;
+        let outage = result.outage();
+        (result.unwrap().status().as_u16(), outage)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn status_of_a_duplicate_is_an_outage_for_send_with() {
+    assert_cases(async |backend, request| {
+        let stack = for_reqwest(Stack::client("till"));
+        let result = send_with(&stack, at(backend.listen().await, request)).await;
+        let outage = result.outage();
+        (result.unwrap().status().as_u16(), outage)
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn conflict_is_final_without_a_key_or_an_earlier_run() {
+    for (request, first) in [(READ.http(), LosesResponse), (keyed(WRITE.http()), Refuses)] {
+        let backend = Backend::new(&[first, Responds(409)]);
+        assert_eq!(through_tower(&backend, request).await, (409, None));
+        assert_eq!(backend.attempts().len(), 2);
+    }
+}
