@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use http::Request;
-use mainstay::retry::{Jitter, RetryConfig, RetryLayer};
+use mainstay::retry::{ByClone, Jitter, RetryConfig, RetryLayer};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Attempt, Deadline, Priority};
 use tokio::time::{Instant, sleep};
@@ -168,7 +168,8 @@ impl Neighbour {
             Self::Timeout => Client::new(TimeoutLayer::new(name, timeout).unwrap().layer(service)),
             Self::Retry => {
                 let config = RetryConfig::from(3).jitter(Jitter::None);
-                Client::new(RetryLayer::new(name, config).unwrap().layer(service))
+                let retry = RetryLayer::new(name, config).unwrap().replay(ByClone);
+                Client::new(retry.layer(service))
             }
             Self::Backpressure => Client::new(ConcurrencyLimit::new(service, 6)),
         }

@@ -18,7 +18,7 @@ use mainstay::idempotency::{
 };
 use mainstay::quota::QuotaLayer;
 use mainstay::rate::RateLayer;
-use mainstay::retry::RetryLayer;
+use mainstay::retry::{ByClone, RetryLayer};
 use mainstay::stack::{Part, PartConfig};
 use mainstay::switch::Switch;
 use mainstay::throttle::ThrottleLayer;
@@ -57,7 +57,8 @@ impl Subject {
                 Self::of(TimeoutLayer::new(NAME, config)?, TimeoutLayer::handle)
             }
             PartConfig::Retry(config) => {
-                Self::of(RetryLayer::new(NAME, config)?.rng(rng), RetryLayer::handle)
+                let layer = RetryLayer::new(NAME, config)?.replay(ByClone);
+                Self::of(layer.rng(rng), RetryLayer::handle)
             }
             PartConfig::Breaker(config) => {
                 let layer = BreakerLayer::new(NAME, config)?.rng(rng);
@@ -75,7 +76,8 @@ impl Subject {
                 Self::of(layer.classify(as_overload), ThrottleLayer::handle)
             }
             PartConfig::Hedge(config) => {
-                Self::of(HedgeLayer::new(NAME, config)?, HedgeLayer::handle)
+                let layer = HedgeLayer::new(NAME, config)?.replay(ByClone);
+                Self::of(layer, HedgeLayer::handle)
             }
             PartConfig::Chaos(config) => {
                 Self::of(ChaosLayer::new(NAME, config)?, ChaosLayer::handle)

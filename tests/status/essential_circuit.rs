@@ -88,7 +88,7 @@ impl Instance {
     /// Returns an instance whose dependency has worked for 20 s, and has then failed for a minute.
     async fn in_outage(case: Case, callers: Callers) -> Self {
         let registry = Registry::new();
-        let stack = Stack::plain_client("db").timeout(case.timeout);
+        let stack = Stack::plain_client("db").retry(3).timeout(case.timeout);
         let stack = stack.breaker(case.traffic.breaker()).registry(&registry);
         let instance = Self {
             case,
@@ -171,7 +171,7 @@ async fn instance_behind_a_proxy_returns_after_the_recovery() {
 async fn hang_does_not_end_the_readiness_in_a_dry_run() {
     let registry = Registry::new();
     let breaker = Traffic::QuietWithTextbookBreaker.breaker().trial(true);
-    let stack = Stack::plain_client("db").breaker(breaker);
+    let stack = Stack::plain_client("db").retry(3).breaker(breaker);
     let stack: FunctionStack = stack.registry(&registry).build().unwrap().into();
     let reader = Reader::of(&Health::new(&registry).essential_circuit("db"));
     for _ in 0..300 {

@@ -134,7 +134,8 @@ async fn hedge_throttle_and_quota_show_their_state() -> Result<(), BoxError> {
         assert!(page.contains(row), "{row} is not in {page}");
     }
     let state = server.json("/status/state.json").await;
-    let quota = &state["stacks"][0]["parts"][6];
+    let mut parts = state["stacks"][0]["parts"].as_array().unwrap().iter();
+    let quota = parts.find(|part| part["kind"] == "quota").unwrap();
     assert_eq!(quota["remaining"]["requests"], 0);
     assert_eq!(quota["degraded"], true);
     Ok(())

@@ -53,7 +53,8 @@ async fn stats_are_those_of_the_last_minute() -> Result<(), BoxError> {
 async fn retried_call_is_one_success_with_its_whole_duration() -> Result<(), BoxError> {
     let registry = Registry::new();
     let reader = Reader::new(&registry);
-    let stack = Stack::plain_client("db").registry(&registry).build()?;
+    let stack = Stack::plain_client("db").retry(3);
+    let stack = stack.registry(&registry).build()?;
     let fails_once = service_fn(async |()| {
         sleep(SECOND).await;
         let is_retry = Attempt::current().is_some_and(|attempt| attempt.number() > 1);
