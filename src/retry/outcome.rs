@@ -1,6 +1,7 @@
 //! Classifies the result of an attempt in view of the user's list of statuses, of the earlier
 //! attempts, and of a balancer.
 
+use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use tower::Service;
@@ -91,20 +92,21 @@ where
         if let Some(copy) = &self.copy {
             self.key = self.safety_rules().key_of(copy, false);
         }
-        let status = self.status(result);
-        let Some(status) = status.filter(|_| self.may_hide_outcome(status, result.is_err())) else {
-            return Outcome::Success;
-        };
-        // A replay is the real result of the first attempt, and forbids a retry.
-        let failure = self.failure_if_listed(result, &[status]);
+        // This reads the last status, also after a redirect. A replay is the real result of the
+        // first attempt, and forbids a retry.
+        let failure = self.failure_if_listed(result, &[UNAUTHORIZED, CONFLICT]);
         let Some(failure) = failure.filter(|it| it.requested_pushback() != Pushback::Never) else {
             return Outcome::Success;
         };
+        let status = failure.code().map(NonZeroU16::get);
+        if !self.may_hide_outcome(status, result.is_err()) {
+            return Outcome::Success;
+        }
         if let Ok(response) = result {
             self.classify.note(response, HidesOutcome);
         }
         match status {
-            CONFLICT => Outcome::Failure(failure),
+            Some(CONFLICT) => Outcome::Failure(failure),
             _ => Outcome::Success,
         }
     }

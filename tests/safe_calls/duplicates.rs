@@ -84,3 +84,20 @@ async fn conflict_is_final_without_a_key_or_an_earlier_run() {
         assert_eq!(backend.attempts().len(), 2);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn status_of_a_duplicate_is_an_outage_after_a_redirect() {
+    assert_cases(async |backend, request| {
+        // The response then comes from another URL, as after a 307.
+        let redirect = crate::clients::middleware(|mut request, extensions, next| {
+            request.url_mut().set_query(Some("moved"));
+            next.run(request, extensions)
+        });
+        let client = chain().with(for_reqwest(http_stack())).with(redirect);
+        let client = client.with(without_network(backend)).build();
+        let result = client.execute(request.try_into().unwrap()).await;
+        let outage = result.outage();
+        (result.unwrap().status().as_u16(), outage)
+    })
+    .await;
+}
