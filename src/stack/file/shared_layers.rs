@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::stack::changes::AllKeys;
 use crate::stack::handle::WeakStack;
-use crate::stack::{LayerId, StackHandle};
+use crate::stack::{LayerId, Part, StackHandle};
 use crate::sync::Lock;
 
 /// Counts the stacks that have each layer.
@@ -23,11 +23,42 @@ impl LayerUses {
 
     /// Returns the layers of `stack` that another of the counted stacks has too.
     pub(super) fn shared_in(&self, stack: &StackHandle) -> Vec<LayerId> {
-        let layers = stack.layers_with_ids();
-        layers
-            .filter(|(_, part)| self.0.get(&part.layer_address()).is_some_and(|it| *it > 1))
-            .map(|(layer_id, _)| layer_id)
-            .collect()
+        let shared = stack
+            .layers_with_ids()
+            .filter(|(_, part)| self.is_shared(part));
+        shared.map(|(layer_id, _)| layer_id).collect()
+    }
+
+    fn is_shared(&self, part: &Part) -> bool {
+        self.0.get(&part.layer_address()).is_some_and(|it| *it > 1)
+    }
+}
+
+/// Lets all `stacks` that share a layer record the same settings from the code for it.
+///
+/// A key that is added while a file has changed the layer takes those settings for the code's. So a
+/// record that differs from the layer's current settings is the right one.
+pub(super) fn agree_on_code_settings(stacks: &[(Arc<str>, StackHandle)], uses: &LayerUses) {
+    let mut from_code = HashMap::new();
+    for (_, stack) in stacks {
+        let sources = stack.sources.lock();
+        for (layer_id, part) in stack.layers_with_ids().filter(|(_, it)| uses.is_shared(it)) {
+            let recorded = sources.before_file.get(&layer_id);
+            if let Some(config) = recorded.filter(|it| **it != part.config()) {
+                from_code.insert(part.layer_address(), config.clone());
+            }
+        }
+    }
+    for (_, stack) in stacks {
+        for (layer_id, part) in stack.layers_with_ids() {
+            if let Some(config) = from_code.get(&part.layer_address()) {
+                stack
+                    .sources
+                    .lock()
+                    .before_file
+                    .insert(layer_id, config.clone());
+            }
+        }
     }
 }
 
