@@ -55,7 +55,17 @@ impl Server {
     }
 }
 
+/// Declares that the request shows its whole user. Without that, `send_with` bypasses the cache.
+pub(crate) fn scoped(cache: HttpCache) -> HttpCache {
+    cache.scope(|_| "")
+}
+
 fn stack() -> Arc<dyn HttpStack> {
+    stack_with(scoped(http(config())))
+}
+
+/// Returns a stack for `build_with`, which needs no scope.
+fn unscoped_stack() -> Arc<dyn HttpStack> {
     stack_with(http(config()))
 }
 
@@ -115,8 +125,10 @@ async fn timeout_of_one_request_ends_only_its_own_wait() {
 async fn clients_with_other_default_headers_share_nothing() {
     let (private, shared) = (|| http(config()), || http(config()).shared());
     for (cache, is_sensitive, expected) in [
-        (private(), false, ["1ann", "2bob", "1ann"]),
-        (shared(), false, ["1ann", "2bob", "1ann"]),
+        (scoped(private()), false, ["1ann", "2bob", "1ann"]),
+        (scoped(shared()), false, ["1ann", "2bob", "1ann"]),
+        (private(), false, ["1ann", "2bob", "3ann"]),
+        (shared(), false, ["1ann", "2bob", "3ann"]),
         (private(), true, ["1ann", "2bob", "3ann"]),
         (shared(), true, ["1ann", "2bob", "3ann"]),
     ] {
@@ -148,7 +160,7 @@ fn sign<'a>(
 #[tokio::test]
 async fn middleware_refreshes_after_its_call_has_returned() {
     let server = Server::start("max-age=0, stale-while-revalidate=3600", 1).await;
-    let client = ClientBuilder::new(client(None)).build_with(stack(), |it| it.with(sign));
+    let client = ClientBuilder::new(client(None)).build_with(unscoped_stack(), |it| it.with(sign));
     let get = async || text(client.get(&server.url).send().await).await;
     assert_eq!([get().await, get().await, get().await], ["1shop"; 3]);
     server.has_seen(2).await;
@@ -195,7 +207,7 @@ async fn each_key_of_a_per_key_layer_has_its_own_store() {
     let server = Server::start("max-age=3600", 9).await;
     // The cache does not compare this header.
     let key = |request: &http::Request<_>| format!("{:?}", request.headers()["x-request-id"]);
-    let make = |name| Stack::client(name).cache(http(config())).build();
+    let make = |name| Stack::client(name).cache(scoped(http(config()))).build();
     let stacks = PerKeyLayer::new("catalog", key, 9, make).unwrap();
     for (key, user, expected) in [
         ("a", "ann", "1ann"),
@@ -214,7 +226,7 @@ async fn default_cache_control_counts_as_that_of_the_request() {
     let server = Server::start("max-age=3600", 9).await;
     let strict = Client::builder().default_headers(headers("cache-control: no-cache"));
     let strict = strict.no_proxy().build().unwrap();
-    let chain = ClientBuilder::new(strict.clone()).build_with(stack(), |it| it);
+    let chain = ClientBuilder::new(strict.clone()).build_with(unscoped_stack(), |it| it);
     let stack = stack();
     for expected in [["1", "2"], ["3", "4"]] {
         let plain = text(strict.get(&server.url).send_with(&stack).await).await;
@@ -238,7 +250,7 @@ async fn default_authorization_counts_as_that_of_the_request() {
         ("public, max-age=3600", ["1ann"; 3]),
     ] {
         let server = Server::start(control, 9).await;
-        let stack = stack_with(http(config()).shared());
+        let stack = stack_with(scoped(http(config()).shared()));
         for (user, expected) in ["ann", "bob", "ann"].into_iter().zip(expected) {
             let request = client.get(&server.url).header("x-api-key", user);
             assert_eq!(text(request.send_with(&stack).await).await, expected);
@@ -257,7 +269,7 @@ async fn timeout_of_a_request_also_ends_its_stream() {
     };
     tokio::spawn(axum::serve(listener, Router::new().fallback(events)).into_future());
     let stack = Stack::client("catalog").without_body_timeout();
-    let stack = stack.cache(http(config())).build().unwrap();
+    let stack = stack.cache(scoped(http(config()))).build().unwrap();
     let request = client(None).get(url).timeout(HOUR);
     let response = request.send_with(&stack).await.unwrap();
     tokio::time::pause();

@@ -22,7 +22,7 @@ async fn stack_responds_from_its_cache_as_the_file_sets_it() -> Result<(), BoxEr
     );
     let stack = metrics.record(|| {
         let stack = Stack::plain_client("prices").cache(layer(config()));
-        let stack = stack.breaker(BreakerConfig::default()).own_error();
+        let stack = stack.retry(3).breaker(BreakerConfig::default()).own_error();
         stack.registry(&registry).build()
     })?;
     let prices = stack.boxed(origin.service());

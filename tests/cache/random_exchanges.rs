@@ -22,7 +22,7 @@ use tokio::net::TcpListener;
 use tower::ServiceExt;
 use tower::util::MapRequestLayer;
 
-use crate::clients::stack_with;
+use crate::clients::{scoped, stack_with};
 use crate::fixtures::HOUR;
 use crate::random_users::pick;
 use crate::site::{Page, TOO_LONG, site};
@@ -133,8 +133,8 @@ impl Caller {
         let client = Client::builder().no_proxy().timeout(MS).build().unwrap();
         let chain = ClientBuilder::new(client.clone());
         let through = match way {
-            Way::Private => Through::Stack(stack_with(cache)),
-            Way::Shared => Through::Stack(stack_with(cache.shared())),
+            Way::Private => Through::Stack(stack_with(scoped(cache))),
+            Way::Shared => Through::Stack(stack_with(scoped(cache.shared()))),
             Way::Middleware => {
                 Through::Chain(chain.build_with(stack_with(cache.shared()), |it| it.with(signing)))
             }

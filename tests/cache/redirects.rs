@@ -15,7 +15,7 @@ use reqwest_middleware::ClientBuilder;
 use tokio::net::TcpListener;
 use tower::{Layer, ServiceExt};
 
-use crate::clients::{client, stack_with};
+use crate::clients::{client, scoped, stack_with};
 use crate::fixtures::HOUR;
 use crate::support::Events;
 use crate::web::{HttpCache, config, headers, http};
@@ -57,8 +57,8 @@ fn getter(
     cache: &HttpCache,
     origin: String,
 ) -> impl use<> + AsyncFn(&str, &str) -> String {
-    let (plain, stack) = (client(None), stack_with(cache.clone()));
-    let chain = ClientBuilder::new(plain.clone()).build_with(Arc::clone(&stack), |it| it);
+    let (plain, stack) = (client(None), stack_with(scoped(cache.clone())));
+    let chain = ClientBuilder::new(plain.clone()).build_with(stack_with(cache.clone()), |it| it);
     let base = origin.clone();
     let service =
         ReqwestService::new(plain.clone()).map_request(move |mut it: http::Request<_>| {
@@ -153,7 +153,7 @@ async fn callers_own_304_after_a_redirect_is_not_fetched_again() {
         _ if request.headers().contains_key("if-none-match") => (304, String::new()),
         _ => (200, "etag: \"1\"".to_owned()),
     });
-    let (origin, stack) = (origin.await, stack_with(http(config())));
+    let (origin, stack) = (origin.await, stack_with(scoped(http(config()))));
     let request = client(None).get(format!("{origin}/a"));
     let response = request.header("if-none-match", "\"1\"").send_with(&stack);
     assert_eq!(response.await.unwrap().status(), 304);

@@ -1,7 +1,6 @@
-use std::time::Duration;
-
 use mainstay::Outcome;
 use mainstay::coordination::LeaderElection;
+use mainstay::hedge::HedgeConfig;
 use mainstay::http::ByStatus;
 use mainstay::shutdown::Shutdown;
 use mainstay::stack::{ClientStack, Stack};
@@ -28,10 +27,10 @@ fn statuses_and_classifier() {
     stack.retry_statuses([503]);
 }
 
-fn optional_deadline(deadline: Option<Duration>) {
+fn optional_hedge(hedge: Option<HedgeConfig>) {
     let mut stack = Stack::client("api");
-    if let Some(deadline) = deadline {
-        stack = stack.deadline(deadline);
+    if let Some(hedge) = hedge {
+        stack = stack.hedge(hedge);
     }
 }
 

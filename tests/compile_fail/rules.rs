@@ -46,6 +46,14 @@ fn urls_for_a_channel(balancer: BalanceLayer<ByCode>) {
     Stack::tonic_client("api", IdempotentMethods::default()).balance(balancer);
 }
 
+fn retry_mapped_to_another_layer() {
+    Stack::client("api").map_retry(|_| tower::layer::util::Identity::new());
+}
+
+fn server_timeout_mapped_to_two_layers() {
+    Stack::server("shop").map_timeout(|timeout| (timeout, mainstay::error::layer()));
+}
+
 fn hedge_without_retry() {
     let stack = Stack::plain_client("db").hedge(HedgeConfig::default());
     layered(stack.without_retry().build().unwrap());

@@ -110,8 +110,8 @@ async fn call_that_has_run_stays_a_failure() {
     let hangs = std::future::pending::<io::Result<()>>;
     let fails = async || Err::<(), _>(io::Error::other("refused"));
     let limited = stack().timeout(second).without_retry().build().unwrap();
-    let opens = stack().breaker(opens_at_once()).build().unwrap();
-    let plain = stack().build().unwrap();
+    let opens = stack().retry(3).breaker(opens_at_once()).build().unwrap();
+    let plain = stack().retry(3).build().unwrap();
     let late = mainstay::Deadline::within(second).scope(async { plain.run(hangs).await });
     for (result, kind) in [
         (late.await, Kind::DeadlineExceeded),

@@ -61,7 +61,7 @@ async fn failed_attempt_shows_in_the_error_and_in_the_log() {
 #[tokio::test(start_paused = true)]
 async fn deadline_keeps_the_error_of_an_earlier_attempt() {
     let stack = Stack::plain_client("db").deadline(Duration::from_secs(1));
-    let stack: FunctionStack = stack.build().unwrap().into();
+    let stack: FunctionStack = stack.retry(3).build().unwrap().into();
     let login = async || match Attempt::current().unwrap().number() {
         1 => Err::<(), _>(anyhow::anyhow!(LOGIN)),
         _ => std::future::pending().await,
@@ -143,8 +143,8 @@ async fn timeout_is_the_source_of_other_rejections_only() {
         (opens_at_once(), Some(Kind::Timeout)),
         (BreakerConfig::default(), None),
     ] {
-        let stack = Stack::plain_client("db").breaker(breaker).build().unwrap();
-        let error = stack.run(hangs).await.unwrap_err();
+        let stack = Stack::plain_client("db").retry(3).breaker(breaker);
+        let error = stack.build().unwrap().run(hangs).await.unwrap_err();
         let found = error.rejection().unwrap().source().and_then(find);
         assert_eq!(found.map(Rejection::kind), source);
     }
@@ -184,7 +184,8 @@ async fn closure_sees_each_retry_and_nothing_else() {
 #[tokio::test(start_paused = true)]
 async fn fallback_logs_the_failure_that_it_replaces() {
     let events = Events::capture();
-    let stack = Stack::plain_client("db").fallback(fallback::value(7));
+    let stack = Stack::plain_client("db").retry(3);
+    let stack = stack.fallback(fallback::value(7));
     let login = async || Err::<i32, _>(LOGIN);
     assert_eq!(stack.build().unwrap().run(login).await.unwrap(), 7);
     let expected = format!("layer=fallback name=db why=error cause=Inner({LOGIN:?})");

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mainstay::hedge::HedgeConfig;
+use mainstay::retry::RetryConfig;
 use mainstay::stack::{CallError, Outage, PlainClient, Stack, StackLayer};
 use mainstay::{Attempt, Error, Executed, Kind, Rejection};
 use tower::BoxError;
@@ -46,9 +47,10 @@ struct Db {
 
 impl Db {
     fn new(script: impl IntoIterator<Item = Option<DbError>>) -> Self {
+        let reads = RetryConfig::from(3).retry_timeouts(true);
         Self {
             script: Mutex::new(script.into_iter().collect()),
-            stack: Stack::plain_client("db").build().unwrap(),
+            stack: Stack::plain_client("db").retry(reads).build().unwrap(),
         }
     }
 
@@ -188,6 +190,7 @@ async fn deadline_ends_a_call_with_a_hedge() {
 async fn own_layers_see_each_call_and_each_attempt() {
     let (calls, attempts) = (Cell::new(0), Cell::new(0));
     let stack = Stack::plain_client("db")
+        .retry(3)
         .around_call(MapRequestLayer::new(|()| calls.set(calls.get() + 1)))
         .around_attempt(MapRequestLayer::new(|()| attempts.set(attempts.get() + 1)));
     let (db, stack) = (Db::new([Some(DbError::Deadlock)]), stack.build().unwrap());

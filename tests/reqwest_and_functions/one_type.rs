@@ -164,7 +164,7 @@ async fn question_mark_converts_the_errors_of_a_response() {
 }
 
 fn function_stacks() -> [FunctionStack; 3] {
-    let plain = || Stack::plain_client("db");
+    let plain = || Stack::plain_client("db").retry(3);
     let chaos = ChaosLayer::new("db", ChaosConfig::default()).unwrap();
     let quota = QuotaLayer::new("db", Rate::per_second(1000)).unwrap();
     let rich = plain().deadline(600 * SECOND).hedge(HedgeConfig::default());

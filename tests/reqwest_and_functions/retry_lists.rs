@@ -162,7 +162,7 @@ async fn listed_post_is_not_hedged_or_sent_to_a_fallback() {
         .retry_statuses([423, 502])
         .retry_methods(["*"])
         .hedge(HedgeConfig::default())
-        .fallback(fallback::value(Response::new("[]")));
+        .fallback(fallback::from_fn(|_| Some(Response::new("[]"))));
     let client = stack.build().unwrap().boxed(echo.transport());
     for (line, expected) in [("POST /200", 1), ("GET /200", 2)] {
         for _ in 0..300 {

@@ -140,17 +140,16 @@ async fn post_that_was_redirected_to_a_dead_host_is_sent_once() {
     }
 }
 
-/// The docs of `Resend::Rejected` warn of this.
 #[tokio::test]
-async fn resend_rejected_retries_a_post_redirected_to_a_dead_host() {
+async fn no_resend_setting_repeats_a_post_redirected_to_a_dead_host() {
     let down = refusing();
-    for (resend, posts) in [(Resend::Auto, 1), (Resend::Rejected, 2)] {
+    for resend in [Resend::Auto, Resend::Rejected] {
         let stack = stack().retry(RetryConfig::default().attempts(2).resend(resend));
         let stack = stack.build().unwrap();
         let mock = Mock::start(vec![Act::Redirect(303, down.clone()); 2]).await;
         let post = BODIES[1].0(client().post(&mock.url));
         assert!(post.send_with(&stack).await.is_err());
-        assert_eq!(mock.bodies().len(), posts, "{resend:?}");
+        assert_eq!(mock.bodies().len(), 1, "{resend:?}");
     }
 }
 

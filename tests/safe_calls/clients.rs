@@ -1,4 +1,4 @@
-//! Boxed clients. All tests share these few types, because each type of stack takes long to compile.
+//! Boxed clients. The tests share these few types, because each stack takes long to compile.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! A client's stack always has its deadline layer, so each source of a deadline has the same effect.
+//! A client's stack always has its deadline layer, so each source of a deadline works alike.
 
 use std::io;
 use std::time::Duration;

@@ -8,7 +8,7 @@ use tower::ServiceExt as _;
 use crate::backend::Step::{Hangs, LosesResponse, Refuses, Replays, Responds, Succeeds};
 use crate::backend::{Backend, READ, Step, WRITE, keyed};
 use crate::clients::{
-    at, chain, client, for_reqwest, http_stack, send_with, transport, without_network,
+    at, chain, client, for_reqwest, http_stack, middleware, send_with, transport, without_network,
 };
 
 /// The status of a response, and its `outage()`.
@@ -89,7 +89,7 @@ async fn conflict_is_final_without_a_key_or_an_earlier_run() {
 async fn status_of_a_duplicate_is_an_outage_after_a_redirect() {
     assert_cases(async |backend, request| {
         // The response then comes from another URL, as after a 307.
-        let redirect = crate::clients::middleware(|mut request, extensions, next| {
+        let redirect = middleware(|mut request, extensions, next| {
             request.url_mut().set_query(Some("moved"));
             next.run(request, extensions)
         });

@@ -25,7 +25,7 @@ fn request() -> Request<String> {
 
 fn client(breaker: BreakerConfig, timeout: Duration) -> FunctionStack {
     let stack = Stack::plain_client("db").breaker(breaker).timeout(timeout);
-    stack.build().unwrap().into()
+    stack.retry(3).build().unwrap().into()
 }
 
 /// Sends 200 requests, `gap` apart, to a server whose handler calls a hung `db`.
@@ -135,7 +135,7 @@ async fn in_flight_forwarded_as_503_is_an_unknown_outcome() {
 
 /// Returns the successes of 450 calls of 300 ms, with a deadline of 1 s. The bulkhead fits 300.
 async fn successes_under_overload(bulkhead: BulkheadConfig) -> usize {
-    let stack = Stack::plain_client("db").deadline(SECOND);
+    let stack = Stack::plain_client("db").retry(3).deadline(SECOND);
     let stack: FunctionStack = stack.bulkhead(bulkhead).build().unwrap().into();
     let query = async || {
         sleep(300 * MS).await;

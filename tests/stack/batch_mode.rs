@@ -11,9 +11,7 @@ use http::{Request, Response};
 use mainstay::breaker::{BreakerConfig, BreakerHandle, BreakerLayer};
 use mainstay::quota::{QuotaLayer, Rate};
 use mainstay::retry::{RetryConfig, RetryLayer, Stop, TokenBudget, TokenConfig};
-use mainstay::stack::{
-    HttpClient, Outer, Part, Preset, Registry, Stack, StackBuilder, StackHandle,
-};
+use mainstay::stack::{HttpClient, Part, Preset, Registry, Stack, StackBuilder, StackHandle};
 use mainstay::{Error, Executed, Kind, Rejection, Rng, StackError};
 use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
@@ -56,7 +54,7 @@ fn service(
     (Client::new(service), log)
 }
 
-fn batch() -> StackBuilder<HttpClient<Outer<mainstay::deadline::DeadlineLayer>>> {
+fn batch() -> StackBuilder<HttpClient> {
     Stack::preset(Preset::Batch, "catalog")
         .map_retry(|retry| retry.rng(Rng::seeded(1)))
         .map_breaker(|breaker| breaker.rng(Rng::seeded(2)))

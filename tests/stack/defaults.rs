@@ -8,7 +8,7 @@ use mainstay::deadline::DeadlineConfig;
 use mainstay::http::BodyTimeoutConfig;
 use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::retry::RetryConfig;
-use mainstay::stack::{PartConfig, Preset, Registry, Stack, StackHandle};
+use mainstay::stack::{HttpClient, PartConfig, Preset, Registry, Stack, StackBuilder, StackHandle};
 use mainstay::timeout::TimeoutConfig;
 use serde_json::{Value, json};
 
@@ -30,15 +30,12 @@ fn times(stack: &StackHandle) -> Value {
     paths.map(|path| value(stack, path)).collect()
 }
 
-fn client(preset: Option<Preset>) -> mainstay::stack::StackBuilder<Layers> {
+fn client(preset: Option<Preset>) -> StackBuilder<HttpClient> {
     match preset {
         Some(preset) => Stack::preset(preset, "a"),
         None => Stack::client("a").deadline(DeadlineConfig::default()),
     }
 }
-
-type Layers =
-    mainstay::stack::HttpClient<mainstay::stack::Outer<mainstay::deadline::DeadlineLayer>>;
 
 #[test]
 fn code_handle_and_file_derive_the_same_defaults() {

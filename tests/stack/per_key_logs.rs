@@ -106,7 +106,7 @@ async fn new_key_logs_its_change_of_a_shared_layer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn table_of_a_key_logs_its_change_of_a_shared_layer() {
+async fn table_of_a_key_logs_no_change_of_a_shared_layer() {
     for is_new in [false, true] {
         let registry = Registry::new();
         let (_, call) = hooks(&registry);
@@ -119,7 +119,8 @@ async fn table_of_a_key_logs_its_change_of_a_shared_layer() {
         registry.apply(file).unwrap();
         call(&["beta"]).await;
         let log = log(&events);
-        assert!(log.contains("name=all detail=clients: 1 -> 2"), "{log}");
+        assert!(log.contains("hooks.keys.beta.quota has no effect"), "{log}");
+        assert!(!log.contains("clients: 1 -> 2"), "{log}");
     }
 }
 

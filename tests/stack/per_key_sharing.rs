@@ -83,11 +83,12 @@ async fn key_table_that_names_a_shared_layer_warns() {
         for host in ["slow", "other", "slow"] {
             (hooks.call)(host).await;
         }
-        let warnings = events.warnings_with("a layer that all keys share");
+        let warnings = events.warnings_with("a layer that other keys share");
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(
             warnings[0].contains("hooks.keys.slow.quota"),
             "{warnings:?}"
         );
+        assert_eq!(hooks.quota.config(), Rate::per_second(50).into());
     }
 }

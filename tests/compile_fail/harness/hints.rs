@@ -91,9 +91,9 @@ fn strings(mut text: &str) -> Vec<String> {
     }
 }
 
-/// Returns the comment in a line that rustc quotes.
+/// Returns the comments in a line that rustc quotes.
 fn comment(line: &str) -> Option<&str> {
     let code = line.trim_start().strip_prefix('|')?;
     let comment = &code[code.find("/* ").or_else(|| code.find("// "))?..];
-    comment.split_inclusive("*/").next()
+    Some(comment.rfind("*/").map_or(comment, |at| &comment[..at + 2]))
 }

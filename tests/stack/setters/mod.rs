@@ -31,7 +31,7 @@ use mainstay::http::{BodyTimeoutConfig, ByStatus, RequestBodyConfig};
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::rate::{Rate, RateConfig, RateLayer};
-use mainstay::retry::RetryConfig;
+use mainstay::retry::{ByClone, RetryConfig};
 use mainstay::stack::{
     GrpcServer, HttpClient, HttpServer, PartConfig, PlainClient, Registry, Stack, StackBuilder,
     TonicClient,
@@ -208,9 +208,10 @@ fn client() -> StackBuilder<HttpClient> {
         .map_breaker(|breaker| breaker.rng(Rng::seeded(2)))
 }
 
+/// The peer takes HTTP requests, which a plain stack retries only with a replay rule.
 fn plain_client() -> StackBuilder<PlainClient> {
     Stack::plain_client("stock")
-        .map_retry(|retry| retry.rng(Rng::seeded(1)))
+        .map_retry(|retry| retry.replay(ByClone).rng(Rng::seeded(1)))
         .map_breaker(|breaker| breaker.rng(Rng::seeded(2)))
 }
 
@@ -313,6 +314,7 @@ fn table_has_every_setter_that_takes_a_value_or_a_layer() {
     let exempt = [
         "balance",
         "boxed_errors",
+        "join_trace_and_respond",
         "known_layer",
         "own_error",
         "part",
