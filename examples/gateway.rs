@@ -40,7 +40,6 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use mainstay::ConfigError;
 use mainstay::http::{DrainBodyLayer, ReplayBody, RespondLayer, UploadBody};
-use mainstay::retry::RetryLayer;
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
@@ -153,9 +152,8 @@ fn service(
         .map_timeout(|timeout| timeout.while_uploading(UPLOAD_IDLE).expect("above zero"))
         // Each call holds two sockets, so allow 2,000 open files for each service.
         .bulkhead(1_000)
-        // A caller's idempotency key would permit retries of a POST.
-        // Remove this line only if the service checks idempotency keys.
-        .map_retry(RetryLayer::ignore_keys)
+        // If the service checks idempotency keys, add `.map_retry(RetryLayer::trust_keys)`.
+        // A POST with a key is then retried.
         .replay_bodies() // uploads are streamed, and can still be sent again
         .trace()
         .registry(registry)

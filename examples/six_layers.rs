@@ -61,9 +61,9 @@ fn app() -> Result<Router, BoxError> {
         // It keeps a copy of the body for the retry.
         ReplayBodyLayer::new(),
         // Above the limits, so that each attempt passes them, and a backoff holds no permit.
-        // With `ignore_keys`, a key does not permit the retry of a POST. A client stack in a
-        // handler leaves its retries to this layer, unless that stack has `Nested::Retry`.
-        RetryLayer::http("shop", 2)?.ignore_keys(),
+        // A caller's key does not permit the retry of a POST. A client stack in a handler leaves
+        // its retries to this layer, unless that stack has `Nested::Retry`.
+        RetryLayer::http("shop", 2)?,
         // Above the breaker, so that a request that it rejects does not use up a probe.
         BulkheadLayer::http("shop", 1)?,
         // Above the timeout, so that it counts each timeout as a failure.
