@@ -7,7 +7,7 @@ use std::time::Duration;
 use mainstay::deadline::{
     DeadlineClientConfig, DeadlineClientLayer, DeadlineServerConfig, DeadlineServerLayer,
 };
-use mainstay::retry::{RetryConfig, RetryLayer, Unlimited};
+use mainstay::retry::{ByClone, RetryConfig, RetryLayer, Unlimited};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Deadline, Rng};
 use tokio::task::JoinSet;
@@ -101,7 +101,7 @@ fn client(server: Hop, variant: Variant, rng: Rng) -> Hop {
         .propagates
         .then_some(client.expect("the settings are in range"));
     ServiceBuilder::new()
-        .layer(retry.budget(Unlimited).rng(rng))
+        .layer(retry.replay(ByClone).budget(Unlimited).rng(rng))
         .layer(TimeoutLayer::new("next", limit).expect("the limit is in range"))
         .option_layer(client)
         .service(wire)

@@ -10,7 +10,7 @@ use mainstay::deadline::{
     DeadlineClientConfig, DeadlineClientLayer, DeadlineServerConfig, DeadlineServerLayer,
 };
 use mainstay::retry::budget::{TokenBudget, TokenConfig};
-use mainstay::retry::{Jitter, RetryConfig, RetryLayer, Unlimited};
+use mainstay::retry::{ByClone, Jitter, RetryConfig, RetryLayer, Unlimited};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use tokio::time::{Instant, sleep, sleep_until};
 use tower::util::BoxCloneService;
@@ -148,7 +148,7 @@ fn client(server: Calls, variant: Variant, record: &Record, seed: u64) -> Calls 
         .base_delay(Duration::ZERO)
         .jitter(Jitter::None);
     let retry = RetryLayer::new("server", config).expect("the settings are in range");
-    let retry = retry.rng(sim::rng(seed, 2));
+    let retry = retry.replay(ByClone).rng(sim::rng(seed, 2));
     let retry = if variant.budget {
         // Each success earns a tenth of a retry. The budget starts with ten retries.
         let tenth = TokenConfig::default().capacity(100).cost(10).reward(1);

@@ -62,6 +62,7 @@ pub fn local() -> Vec<(&'static str, MakeClient)> {
     }
     let typed = || {
         Stack::plain_client("db")
+            .retry(3)
             .timeout(LIMIT)
             .build()
             .expect("valid")
@@ -70,7 +71,7 @@ pub fn local() -> Vec<(&'static str, MakeClient)> {
     let typed = &*Box::leak(Box::new(typed()));
     let cache = CacheLayer::http("catalog", CacheConfig::default()).expect("valid");
     let cached = Stack::client("catalog")
-        .cache(cache)
+        .cache(cache.scope(|_| ""))
         .build()
         .expect("valid");
     let theirs = Cache(HttpCache {
