@@ -29,7 +29,7 @@ async fn call(names: [&'static str; 2], patience: Duration) -> (Dashboard, Tally
     // A balancer avoids a bad endpoint, so several failures would take a random time.
     let config = BalanceConfig::default().eject_after(1);
     let pool = Balance::new("stock", endpoints, config).unwrap();
-    let stack = Stack::plain_client("stock").timeout(seconds(1));
+    let stack = Stack::plain_client("stock").retry(3).timeout(seconds(1));
     let client = stack.build().unwrap().service(pool);
     let calls = send(500, millis(100), async |_| {
         _ = timeout(patience, client.clone().oneshot(())).await;
