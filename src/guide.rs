@@ -484,6 +484,8 @@ pub mod changelog {}
     doc = "[migrating.md#reqwest-retry]: crate::guide::migrating#reqwest-retry",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md]: crate::guide::retry",
+    doc = "[retry.md#a-key-from-a-caller]: crate::guide::retry#a-key-from-a-caller",
+    doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
@@ -631,6 +633,7 @@ pub mod databases {}
     ),
     doc = "[mainstay::switch]: crate::switch",
     doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
+    doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
     doc = "[status.md]: crate::guide::status",
     doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
     doc = "[timeout.md]: crate::guide::timeout",
@@ -1055,7 +1058,6 @@ pub mod migrating {}
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
-    doc = "[clients.md#several-services]: crate::guide::clients#several-services",
     doc = "[coordination.md#how-do-i]: crate::guide::coordination#how-do-i",
     doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
@@ -1099,17 +1101,18 @@ pub mod migrating {}
     doc = "[mainstay::transport]: crate::transport",
     doc = "[measurements/recovery.md]: crate::guide::elsewhere#docs-measurements-recovery-md",
     doc = "[retry.md]: crate::guide::retry",
+    doc = "[retry.md#a-key-from-a-caller]: crate::guide::retry#a-key-from-a-caller",
+    doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
-    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[servers.md]: crate::guide::servers",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
-    doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[settings.toml]: crate::guide::layer_settings",
     doc = "[stacks.schema.json]: crate::guide::elsewhere#docs-stacks-schema-json",
     doc = "[stacks.toml]: crate::guide::stack_settings",
     doc = "[status.md]: crate::guide::status",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
+    doc = "[troubleshooting.md#everything-compiles-and-a-503-is-not-retried]: crate::guide::troubleshooting#everything-compiles-and-a-503-is-not-retried",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/operations.md"))]
@@ -1154,6 +1157,7 @@ pub mod releasing {}
     doc = "[batch-mode.md]: crate::guide::batch_mode",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
+    doc = "[clients.md#redirects]: crate::guide::clients#redirects",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[errors.md#has-the-request-run]: crate::guide::errors#has-the-request-run",
@@ -1204,6 +1208,15 @@ pub mod releasing {}
         doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::guide::features"
     ),
     doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::retry::RetryLayer::retry_statuses",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[mainstay::retry::RetryLayer::trust_keys]: crate::guide::features"
+    ),
+    cfg_attr(
+        not(feature = "http"),
+        doc = "[mainstay::retry::RetryLayer::trust_keys]: crate::guide::features"
+    ),
+    doc = "[mainstay::retry::RetryLayer::trust_keys]: crate::retry::RetryLayer::trust_keys",
     doc = "[measurements/figures.md#where-mainstay-loses]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[timeout.md]: crate::guide::timeout",
@@ -1301,6 +1314,7 @@ pub mod security {}
     ),
     doc = "[mainstay::http::RespondLayer]: crate::http::RespondLayer",
     doc = "[migrating.md#towers-layers-in-axum]: crate::guide::migrating#towers-layers-in-axum",
+    doc = "[retry.md#a-key-from-a-caller]: crate::guide::retry#a-key-from-a-caller",
     doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
     doc = "[status.md]: crate::guide::status",
     doc = "[status.md#websockets-and-spawned-tasks]: crate::guide::status#websockets-and-spawned-tasks",
@@ -1424,6 +1438,7 @@ pub mod tracing {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
+    doc = "[clients.md#several-services]: crate::guide::clients#several-services",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
     doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
     doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
@@ -1448,6 +1463,7 @@ pub mod tracing {}
     doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
     doc = "[retry.md]: crate::guide::retry",
+    doc = "[retry.md#a-key-from-a-caller]: crate::guide::retry#a-key-from-a-caller",
     doc = "[sdks.md#an-sdk-without-retries]: crate::guide::sdks#an-sdk-without-retries",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
@@ -1533,11 +1549,6 @@ pub mod troubleshooting {}
     doc = "[layers.md]: crate::guide::layers",
     doc = "[limits.md#a-quota]: crate::guide::limits#a-quota",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
-    cfg_attr(
-        not(feature = "cache"),
-        doc = "[mainstay::cache#users]: crate::guide::features"
-    ),
-    doc = "[mainstay::cache#users]: crate::cache#users",
     cfg_attr(
         not(feature = "chaos"),
         doc = "[mainstay::chaos]: crate::guide::features"

@@ -90,11 +90,13 @@
 //! `around_call` and `around_attempt` are both inside of the cache, and a fetch has no task-local
 //! value of its caller.
 //!
-//! Without a scope, the body of a request must be `Bytes`, `String`, `Vec<u8>`, `&str`,
-//! `Full<Bytes>`, or that of reqwest or axum. Any other type bypasses the cache.
-//! With a scope, any other type counts as empty, unless the request has a `Content-Length` or a
-//! `Transfer-Encoding`. A `BoxBody` or `UnsyncBoxBody` of `Bytes` also bypasses the cache if its
-//! size hint shows data, and its error is `Infallible`, `BoxError`, `io::Error` or hyper's.
+//! The body of a request must be empty, and of a known type: `Bytes`, `String`, `Vec<u8>`, `&str`,
+//! `Full<Bytes>`, or that of reqwest, hyper or axum. A `BoxBody` or `UnsyncBoxBody` of `Bytes` counts
+//! if its error is `Infallible`, `BoxError`, `io::Error` or hyper's. Any other type with a size
+//! above zero bypasses the cache, also with a scope.
+//!
+//! `send_with` bypasses a cache without a scope, because it cannot tell two clients apart. A client
+//! with a cookie store bypasses every cache.
 //!
 //! Inside `nest` of axum 0.8, the key has the whole path. **With an older axum, put the cache
 //! around the outermost router.** Otherwise paths that differ only in the prefix share a response.

@@ -54,9 +54,7 @@ pub enum Preset {
     /// ([`Resend::Rejected`]). A `Retry-After` may ask for up to a minute. For a batch of many
     /// prompts, use [`Batch`](Self::Batch), and set the timeout and `resend`.
     ///
-    /// **Use it only with a client that follows no redirects.** Otherwise a POST that ran and got a
-    /// 303 is sent again if the redirect's target refuses the connection. reqwest follows redirects
-    /// by default: build its client with `.redirect(reqwest::redirect::Policy::none())`.
+    /// If reqwest is a bare tower service, turn its redirects off: see [`Resend::Rejected`].
     LanguageModel,
 }
 

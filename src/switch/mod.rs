@@ -14,7 +14,7 @@
 //! # async fn main() -> Result<(), tower::BoxError> {
 //! let switch = Switch::new("offers", true);
 //! // The stack also has a timeout of 30 s, a circuit breaker and a bulkhead.
-//! let offers = Stack::plain_client("offers").switch(switch.layer()).without_retry().build()?;
+//! let offers = Stack::plain_client("offers").switch(switch.layer()).build()?;
 //!
 //! switch.reconfigure(false)?;
 //! let error = offers.run(|| async { Ok::<_, std::io::Error>("tea") }).await.unwrap_err();

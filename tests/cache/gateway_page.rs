@@ -51,8 +51,6 @@ fn gateway(origin: String) -> Result<Router, mainstay::ConfigError> {
     // A retry cannot copy axum's body without `replay_bodies`.
     let stack = Stack::client("origin")
         .replay_bodies()
-        // Remove this line only if the origin checks idempotency keys.
-        .map_retry(mainstay::retry::RetryLayer::ignore_keys)
         .map_timeout(|layer| layer.while_uploading(idle).expect("above zero"))
         .without_body_timeout() // allows quiet streams, but a stalled body has no limit
         .cache(cache)

@@ -47,9 +47,14 @@ fn five_failures() -> BreakerConfig {
     BreakerConfig::textbook(ms(30_000)).consecutive_failures(NonZeroU32::new(5))
 }
 
+/// Returns the page's retry settings.
+fn for_reads() -> RetryConfig {
+    RetryConfig::from(3).retry_timeouts(true)
+}
+
 fn client() -> FunctionStack {
     let stack = Stack::plain_client("stock").breaker(five_failures());
-    stack.build().unwrap().into()
+    stack.retry(for_reads()).build().unwrap().into()
 }
 
 fn kind<T, E>(result: &Result<T, CallError<E>>) -> Option<Kind> {
@@ -73,7 +78,7 @@ fn same_settings_work_on_the_other_clients() {
     macro_rules! build {
         ($builder:expr) => {
             $builder
-                .retry(3)
+                .retry(for_reads())
                 .on_retry(|retry| println!("{:?}", retry.wait()))
                 .timeout(ms(2000))
                 .deadline(ms(5000))
@@ -122,6 +127,14 @@ async fn run_retries_and_counts_every_error() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn run_without_a_retry_setting_makes_one_attempt() {
+    let attempts = Attempts::default();
+    let client: FunctionStack = Stack::plain_client("stock").build().unwrap().into();
+    client.run(|| attempts.fail(BUSY)).await.unwrap_err();
+    assert_eq!(attempts.take(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn two_failed_calls_open_only_a_textbook_circuit() {
     let by_ratio = BreakerConfig::textbook(ms(30_000))
         .failure_ratio(Ratio::percent(50).unwrap())
@@ -131,7 +144,7 @@ async fn two_failed_calls_open_only_a_textbook_circuit() {
         (five_failures(), Some(Kind::CircuitOpen)),
         (by_ratio, Some(Kind::CircuitOpen)),
     ] {
-        let stack = Stack::plain_client("stock").breaker(breaker);
+        let stack = Stack::plain_client("stock").retry(3).breaker(breaker);
         let client: FunctionStack = stack.build().unwrap().into();
         let attempts = Attempts::default();
         for _ in 0..10 {
@@ -171,7 +184,7 @@ async fn stack_with_one_setting_has_the_other_defaults() {
 #[tokio::test(start_paused = true)]
 async fn long_job_runs_once_with_a_longer_timeout_or_none() {
     let attempts = Attempts::default();
-    let builder = || Stack::plain_client("job");
+    let builder = || Stack::plain_client("job").retry(3);
     let bare = builder().without_retry().without_breaker();
     let stacks: [FunctionStack; 3] = [
         builder().timeout(ms(60_000)).build().unwrap().into(),
@@ -266,6 +279,7 @@ async fn info_has_the_causes_and_debug_has_each_failure() {
         let (log, _default) = Log::capture(filter);
         // Stacks of one name share a limit on their lines, so no other test has this name.
         let stack = Stack::plain_client("logged_stock")
+            .retry(3)
             .bulkhead(1)
             .timeout(ms(100));
         let client: FunctionStack = stack.build().unwrap().into();

@@ -125,7 +125,7 @@ async fn retry_layer_has_the_results_and_runs_of_a_policy() -> Result<(), Config
 }
 
 #[tokio::test(start_paused = true)]
-async fn retry_if_does_not_exclude_the_ports_timeouts() {
+async fn retry_if_needs_a_setting_for_the_ports_timeouts() {
     let runs = async |config| {
         let retry = RetryLayer::new("prices", config).unwrap();
         let retry = retry.retry_if(|_: &io::Error| false);
@@ -133,8 +133,8 @@ async fn retry_if_does_not_exclude_the_ports_timeouts() {
         Situation::SlowCall.through(port).await.runs
     };
     let config = || RetryConfig::from(4);
-    assert_eq!(runs(config()).await, [4]);
-    assert_eq!(runs(config().retry_timeouts(false)).await, [1]);
+    assert_eq!(runs(config().retry_timeouts(true)).await, [4]);
+    assert_eq!(runs(config()).await, [1]);
 }
 
 #[tokio::test(start_paused = true)]

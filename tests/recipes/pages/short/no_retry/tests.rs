@@ -31,8 +31,9 @@ async fn only_the_marked_request_gets_one_attempt() {
     client.post(&url).send_with(&stack).await.unwrap();
     assert_eq!(attempts.swap(0, SeqCst), 1);
 
+    let cache = CacheLayer::http("stock", CacheConfig::default()).unwrap();
     let cached = Stack::client("stock")
-        .cache(CacheLayer::http("stock", CacheConfig::default()).unwrap())
+        .cache(cache.scope(|_| ""))
         .map_retry(|retry| retry.replay(UnlessForbidden(SafeMethods::default())));
     let cached: ClientStack = cached.build().unwrap().into();
     marked().send_with(&cached).await.unwrap();
