@@ -53,7 +53,13 @@ impl fmt::Debug for ShutdownError {
 
 impl fmt::Display for ShutdownError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let failed = self.failed.iter().map(|(name, _)| format!("{name} failed"));
+        let failed = self.failed.iter().map(|(name, error)| {
+            // The errors of the user's tasks are left out, because they can contain secrets.
+            match error.downcast_ref::<SecondJob>() {
+                Some(second_job) => format!("{name} failed ({second_job})"),
+                None => format!("{name} failed"),
+            }
+        });
         let cut = self.cut.iter().map(|name| format!("{name} was cut"));
         let handlers = self.cut_handlers.iter();
         let handlers =
@@ -69,3 +75,18 @@ impl StdError for ShutdownError {
         Some(&**error)
     }
 }
+
+/// The failure of a second job for the same election, which could never run beside the first.
+#[derive(Debug)]
+pub(super) struct SecondJob;
+
+impl fmt::Display for SecondJob {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(
+            "an election of this name has a job already; combine the jobs with `tokio::join!`, or \
+             give each job an election with its own name",
+        )
+    }
+}
+
+impl StdError for SecondJob {}

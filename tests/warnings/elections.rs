@@ -1,7 +1,6 @@
-//! Several jobs on one election, and several elections of one name.
+//! Several jobs on one election.
 
 use std::future::pending;
-use std::thread;
 use std::time::Duration;
 
 use mainstay::coordination::{
@@ -9,12 +8,11 @@ use mainstay::coordination::{
     NodeId, QuorumConfig, QuorumLease, Term, Timing, TimingConfig, TokioClock,
 };
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
-use tokio::runtime::Builder;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::fixtures::{assert_silent, assert_warned};
-use crate::support::{Events, MS, SECOND, passes_in_own_process};
+use crate::support::{Events, MS, SECOND};
 
 const BLOCKED: &[&str] = &["a job cannot run", "name=billing", "tokio::join!"];
 
@@ -62,26 +60,38 @@ fn lead_for(election: &LeaderElection, time: Duration) -> JoinHandle<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn second_worker_warns_once_after_a_minute() {
+async fn worker_of_a_second_shutdown_warns_once_after_a_minute() {
     let events = Events::capture();
     let election = in_process();
-    let shutdown = shutdown_after(600 * SECOND).leader(&election, endless);
-    let shutdown = shutdown.leader(&election, endless);
+    let shutdown = || shutdown_after(600 * SECOND).leader(&election, endless);
+    let (first, second) = (shutdown(), shutdown());
     sleep(59 * SECOND).await;
     assert_silent(&events);
     sleep(2 * SECOND).await;
     assert_warned(&events, BLOCKED);
-    shutdown.run().await.unwrap();
+    tokio::try_join!(first.run(), second.run()).unwrap();
     assert_eq!(events.warnings_with(BLOCKED[0]).len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn second_worker_warns_at_an_earlier_stop() {
-    let events = Events::capture();
-    let election = in_process();
-    let shutdown = shutdown_after(SECOND).leader(&election, endless);
-    shutdown.leader(&election, endless).run().await.unwrap();
-    assert_eq!(events.warnings_with(BLOCKED[0]).len(), 1);
+async fn second_job_for_one_name_fails_the_run_at_once() {
+    let (election, began) = (in_process(), Instant::now());
+    let [node, other_node] = nodes();
+    for (first, second) in [
+        (election.clone(), election),
+        (in_process(), in_process()),
+        (node, other_node),
+    ] {
+        let shutdown = shutdown_after(600 * SECOND).leader(&first, endless);
+        let error = shutdown.leader(&second, endless).run().await.unwrap_err();
+        for text in [error.to_string(), format!("{error:?}")] {
+            let has_remedy = text.contains("tokio::join!") && text.contains("its own name");
+            assert!(has_remedy && text.contains("billing"), "{text}");
+        }
+        assert_eq!(error.failed().len(), 1);
+        assert!(error.cut().is_empty());
+    }
+    assert!(began.elapsed() < SECOND);
 }
 
 #[tokio::test(start_paused = true)]
@@ -100,14 +110,12 @@ async fn scheduled_job_beside_a_worker_warns_once() {
 async fn worker_that_has_returned_is_silent() {
     let events = Events::capture();
     let election = in_process();
-    let shutdown = shutdown_after(600 * SECOND)
-        .leader(&election, |_| sleep(50 * SECOND))
-        .leader(&election, |_| sleep(50 * SECOND));
+    let shutdown = shutdown_after(600 * SECOND).leader(&election, |_| sleep(50 * SECOND));
     sleep(200 * SECOND).await;
     let guard = election.try_campaign().await.unwrap().unwrap();
     assert!(election.try_campaign().await.unwrap().is_none());
     drop(guard);
-    shutdown.leader(&election, endless).run().await.unwrap();
+    shutdown.run().await.unwrap();
     assert_eq!(events.warnings_with(BLOCKED[0]), [""; 0]);
 }
 
@@ -155,8 +163,8 @@ async fn follower_is_silent_until_it_leads() {
     let events = Events::capture();
     let [leader, follower] = nodes();
     let guard = leader.campaign().await.unwrap();
-    let shutdown = shutdown_after(600 * SECOND).leader(&follower, endless);
-    let _shutdown = shutdown.leader(&follower, endless);
+    let _shutdown = shutdown_after(600 * SECOND).leader(&follower, endless);
+    lead_for(&follower, Duration::MAX);
     sleep(200 * SECOND).await;
     drop(guard);
     sleep(50 * SECOND).await;
@@ -230,51 +238,6 @@ async fn job_skipped_beside_a_cancelled_worker_is_silent() {
     assert_eq!(events.warnings_with(BLOCKED[0]), [""; 0]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn elections_of_one_name_warn_once_if_they_lead_at_once() {
-    let events = Events::capture();
-    let other = LeaderElection::in_process("reports").unwrap();
-    let _other = other.campaign().await.unwrap();
-    for _ in 0..3 {
-        drop(in_process().campaign().await.unwrap());
-    }
-    let _first = in_process().campaign().await.unwrap();
-    sleep(SECOND).await;
-    assert_silent(&events);
-    for _ in 0..3 {
-        lead_for(&in_process(), Duration::MAX);
-        sleep(SECOND).await;
-        assert_warned(&events, &["lead at once", "name=billing", "a clone"]);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn elections_on_different_runtimes_are_silent() {
-    let election = || LeaderElection::in_process("parallel").unwrap();
-    let _first = election().campaign().await.unwrap();
-    let second = thread::spawn(move || {
-        let events = Events::capture();
-        let runtime = Builder::new_current_thread().enable_time().build().unwrap();
-        let _second = runtime.block_on(async { election().campaign().await.unwrap() });
-        assert_silent(&events);
-    });
-    second.join().unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn at_most_32_names_warn() {
-    if passes_in_own_process("elections::at_most_32_names_warn") {
-        return;
-    }
-    let events = Events::capture();
-    for number in (0..33).chain(0..33) {
-        let election = LeaderElection::in_process(format!("account-{number}")).unwrap();
-        lead_for(&election, Duration::MAX);
-    }
-    sleep(SECOND).await;
-    assert_eq!(events.warnings_with("lead at once").len(), 32);
-}
-
 /// One worker can end the election before the other one is woken by its stop. That needs several
 /// threads, so the clock cannot be paused, and it happens only in some rounds.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -282,7 +245,11 @@ async fn two_workers_of_one_election_stop_without_an_error() {
     for _ in 0..300 {
         let election = LeaderElection::in_process("two workers").unwrap();
         let shutdown = shutdown_after(MS).leader(&election, endless);
-        shutdown.leader(&election, endless).run().await.unwrap();
+        let shutdown = shutdown.worker("other", async move |stop| {
+            stop.await;
+            election.shutdown(Duration::MAX).await;
+        });
+        shutdown.run().await.unwrap();
     }
 }
 

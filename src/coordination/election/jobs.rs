@@ -151,15 +151,6 @@ impl Jobs {
         }
     }
 
-    /// Warns if a shutdown stops a worker that still waits behind another worker.
-    pub(super) fn report_stop(&self) {
-        let queue = *self.queue.borrow();
-        if queue.waiting_workers > 0 && queue.leading.is_some_and(|job| job.kind == JobKind::Worker)
-        {
-            self.warn("a second job of `Shutdown::leader` was still waiting at the shutdown");
-        }
-    }
-
     fn change(&self, change: impl FnOnce(&mut Queue)) {
         self.queue.send_if_modified(|queue| {
             let was_blocked = queue.is_blocked();

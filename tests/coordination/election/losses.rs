@@ -163,17 +163,12 @@ fn missing_runtime_advises_no_unavailable_setting() {
     }
 }
 
-/// Returns the log of a shutdown after 10 s, with two jobs on one election.
+/// Returns the log of a shutdown after 10 s.
 async fn shutdown_log(election: &LeaderElection, job_time: Duration) -> String {
     let events = Events::capture();
     let shutdown = Shutdown::on(sleep(10 * SECOND), ShutdownConfig::default()).unwrap();
     let job = move |_| sleep(job_time);
-    shutdown
-        .leader(election, job)
-        .leader(election, job)
-        .run()
-        .await
-        .unwrap();
+    shutdown.leader(election, job).run().await.unwrap();
     events.fields().join("\n")
 }
 

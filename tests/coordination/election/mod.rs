@@ -4,6 +4,7 @@ mod campaigns;
 mod exits;
 mod fixtures;
 mod guards;
+mod in_process;
 mod jobs;
 mod losses;
 mod model;

@@ -1,6 +1,6 @@
 //! Leader locks.
 
-use mainstay::coordination::{LeaderElection, LocalNode};
+use mainstay::coordination::LocalNode;
 
 use crate::TestResult;
 use crate::monitor::Monitor;
@@ -32,9 +32,10 @@ async fn disconnected_leader_shows_as_one_lost_term() -> TestResult {
 #[tokio::test(start_paused = true)]
 async fn leaders_of_separate_locks_with_one_name_add_up() -> TestResult {
     let monitor = Monitor::install();
-    let first = LeaderElection::in_process("reports")?;
-    let second = LeaderElection::in_process("reports")?;
-    let _guards = [first.campaign().await?, second.campaign().await?];
+    let [first] = LocalNode::quorum("reports")?;
+    let [second] = LocalNode::quorum("reports")?;
+    let _first = first.election().campaign().await?;
+    let _second = second.election().campaign().await?;
     let dashboard = monitor.minute(async {}).await;
 
     dashboard.assert_lines("Leaders", &[("reports", 2.0)]);

@@ -28,14 +28,14 @@ fn program_reports_the_interrupted_job() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clones_are_one_node_and_a_second_call_is_another_lock() {
+async fn clones_are_one_node_and_another_name_is_another_lock() {
     let election = LeaderElection::in_process("report").unwrap();
     let clone = election.clone();
     let _guard = election.campaign().await.unwrap();
     assert!(clone.is_leader());
     assert!(clone.try_campaign().await.unwrap().is_none());
 
-    let other = LeaderElection::in_process("report").unwrap();
+    let other = LeaderElection::in_process("invoices").unwrap();
     assert!(other.try_campaign().await.unwrap().is_some());
 }
 
