@@ -1,5 +1,7 @@
 //! Formats, full memory, eviction and lost scripts.
 
+#[path = "server/eviction.rs"]
+mod eviction;
 mod support;
 
 use std::collections::BTreeMap;
@@ -162,6 +164,22 @@ async fn largest_token_ends_the_terms() {
 }
 
 #[tokio::test]
+async fn server_that_loses_its_data_repeats_no_token() {
+    let redis = redis(&[]).await;
+    let mut connection = connect(redis.server.address()).await;
+    let mut last = None;
+    for _ in 0..3 {
+        let token = lease("job", &connection).acquire(None).await.unwrap().token;
+        assert!(Some(token) > last, "{token} after {last:?}");
+        last = Some(token);
+        redis::cmd("FLUSHALL")
+            .exec_async(&mut connection)
+            .await
+            .unwrap();
+    }
+}
+
+#[tokio::test]
 async fn scripts_are_sent_again_after_a_flush() {
     let redis = redis(&[]).await;
     let mut connection = connect(redis.server.address()).await;
@@ -185,7 +203,8 @@ async fn newer_protocol_gives_the_same_responses() {
     let redis = redis(&evicts).await;
     let server = format!("redis://{}/?protocol=resp3", redis.server.address());
     let connection = mainstay_redis::connect(server).await.unwrap();
-    let (store, claim) = (store(&connection), claim(1, 1));
+    let store = RedisStore::new(connection.clone(), RedisConfig::default().allow_eviction());
+    let claim = claim(1, 1);
     assert_eq!(
         store.eviction_policy().await.unwrap().unwrap(),
         "allkeys-lru"
@@ -238,7 +257,7 @@ impl Write for Log {
 }
 
 /// Claims a key, and returns the gauge and the events that follow.
-async fn warnings(settings: &[&str]) -> (f64, String) {
+async fn warnings(settings: &[&str], config: RedisConfig) -> (f64, String) {
     let redis = redis(settings).await;
     let recorder = DebuggingRecorder::new();
     let metrics = recorder.snapshotter();
@@ -250,9 +269,15 @@ async fn warnings(settings: &[&str]) -> (f64, String) {
         .with_ansi(false)
         .finish();
     let _subscriber = tracing::subscriber::set_default(subscriber);
-    let store = store(&connect(redis.server.address()).await);
-    store.claim(&claim(1, 1)).await.unwrap();
-    store.claim(&claim(2, 1)).await.unwrap();
+    let store = RedisStore::new(connect(redis.server.address()).await, config);
+    for key in [1, 2] {
+        let claimed = store.claim(&claim(key, 1)).await;
+        let is_expected = match &claimed {
+            Err(Error::Evicts { policy }) => settings.contains(&policy.as_str()),
+            other => other.is_ok(),
+        };
+        assert!(is_expected, "{claimed:?}");
+    }
     let gauge = timeout(MINUTE, async {
         loop {
             let values = metrics.snapshot().into_vec();
@@ -278,11 +303,20 @@ async fn warnings(settings: &[&str]) -> (f64, String) {
 #[tokio::test]
 async fn server_that_evicts_keys_causes_a_warning() {
     let evicts = ["--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"];
-    let (gauge, log) = warnings(&evicts).await;
-    assert!(gauge > 0.0);
-    assert_eq!(log.matches("Redis may evict keys").count(), 1, "{log}");
-    assert!(log.contains("volatile-lru"), "{log}");
-    let (gauge, log) = warnings(&[]).await;
+    let config = RedisConfig::default;
+    for (config, effect) in [
+        (config(), "so each new idempotency key fails"),
+        (config().allow_eviction(), "so requests may run twice"),
+    ] {
+        let (gauge, log) = warnings(&evicts, config).await;
+        assert!(gauge > 0.0);
+        assert_eq!(log.matches("Redis may evict keys").count(), 1, "{log}");
+        assert!(
+            log.contains("volatile-lru") && log.contains(effect),
+            "{log}"
+        );
+    }
+    let (gauge, log) = warnings(&[], config()).await;
     assert!(gauge < 1.0 && log.is_empty(), "{log}");
 }
 
@@ -296,7 +330,7 @@ async fn server_that_hides_its_policy_causes_one_warning() {
         "CONFIG",
         "",
     ];
-    let (gauge, log) = warnings(&hides).await;
+    let (gauge, log) = warnings(&hides, RedisConfig::default()).await;
     assert!(gauge > 0.0, "an unknown policy is not safe");
     assert_eq!(
         log.matches("does not return its maxmemory-policy").count(),
@@ -304,7 +338,7 @@ async fn server_that_hides_its_policy_causes_one_warning() {
         "{log}"
     );
     // Managed servers forbid only `CONFIG`.
-    let (gauge, log) = warnings(&hides[3..]).await;
+    let (gauge, log) = warnings(&hides[3..], RedisConfig::default()).await;
     assert!(gauge < 1.0 && log.is_empty(), "{log}");
 }
 
