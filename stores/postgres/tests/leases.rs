@@ -171,6 +171,50 @@ async fn loser_of_a_race_checks_again_within_250_ms() {
 }
 
 #[tokio::test]
+async fn terms_that_a_restore_has_lost_keep_their_tokens() {
+    let postgres = Postgres::start().await;
+    let database = postgres.database().await;
+    let mut client = postgres.pool().get().await.unwrap();
+    let term = async || {
+        let mut lease = lease(&database, "a");
+        let token = lease.acquire(None).await.unwrap().token;
+        lease.release().await;
+        token
+    };
+    let mut lost = vec![term().await];
+    client
+        .batch_execute("CREATE TABLE backup AS TABLE mainstay.leases")
+        .await
+        .unwrap();
+    // The second backup is older than the lock.
+    for restore in ["INSERT INTO mainstay.leases TABLE backup", ""] {
+        lost.extend([term().await, term().await]);
+        let restore = format!("DELETE FROM mainstay.leases; {restore}");
+        client.batch_execute(&restore).await.unwrap();
+        let mut next = PostgresLease::new(&database, "a").unwrap();
+        let token = next.acquire(None).await.unwrap().token;
+        for lost in &lost {
+            assert!(token > *lost, "{token} after {lost}");
+            let transaction = client.transaction().await.unwrap();
+            let checked = next.fence().check(&transaction, *lost).await;
+            assert!(matches!(checked, Err(Error::Stale)), "{checked:?}");
+        }
+        next.release().await;
+    }
+}
+
+#[tokio::test]
+async fn stored_token_above_the_clock_keeps_counting() {
+    let postgres = Postgres::start().await;
+    let database = postgres.database().await;
+    let client = postgres.pool().get().await.unwrap();
+    let ahead = "INSERT INTO mainstay.leases (name, token) VALUES ('a', 1::bigint << 62)";
+    client.batch_execute(ahead).await.unwrap();
+    let token = lease(&database, "a").acquire(None).await.unwrap().token;
+    assert_eq!(token.number(), (1 << 62) + 1);
+}
+
+#[tokio::test]
 async fn tokens_are_exhausted_at_the_largest_bigint() {
     let postgres = Postgres::start().await;
     let database = postgres.database().await;

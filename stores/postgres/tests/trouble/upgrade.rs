@@ -148,7 +148,7 @@ async fn share_a_lease(old: &Client, database: &Database) {
         "{taken:?}"
     );
     send(old, old::LEASE_RENEW, &[name, next, holder, zero]).await;
-    assert_eq!(lease.acquire(None).await.unwrap().token.number(), 43);
+    assert!(lease.acquire(None).await.unwrap().token.number() > 42);
     assert!(send(old, old::FENCE_CHECK, &fence).await.is_empty());
 }
 

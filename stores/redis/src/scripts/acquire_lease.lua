@@ -26,9 +26,11 @@ elseif tonumber(attempt) >= tonumber(ARGV[2]) then
 end
 
 token = token or '0'
-local floor = ARGV[5]
-if #floor > #token or (#floor == #token and floor > token) then
-    token = floor
+-- With the clock as a floor, a server that has lost its data repeats no token.
+for _, floor in ipairs({ARGV[5], string.format('%.0f', now)}) do
+    if #floor > #token or (#floor == #token and floor > token) then
+        token = floor
+    end
 end
 if token == '9223372036854775807' then
     return {'exhausted'}

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use mainstay::coordination::{LeaderElection, LeaseStore as _, TimingConfig};
+use mainstay::coordination::{FencingToken, LeaderElection, LeaseStore as _, TimingConfig};
 use mainstay_redis::{RedisConfig, RedisConnection, RedisLease};
 use mainstay_store_tests::comeback::until_ok;
 use mainstay_store_tests::{Distance, Proxy, Route, Stopwatch, Weather, redis};
@@ -68,7 +68,10 @@ async fn cancelled_requests_count_and_a_quick_link_wins_at_once() {
     let timing = TimingConfig::default().ttl(Duration::from_secs(600));
     let config = RedisConfig::default().timing(timing);
     let mut lease = RedisLease::new("job", until_ok(open).await, config).unwrap();
-    assert_eq!(lease.acquire(None).await.unwrap().token.number(), 1);
+    // Above the server's clock, each term adds one to the token.
+    let floor = 1 << 62;
+    let first = lease.acquire(FencingToken::from_number(floor)).await;
+    assert_eq!(first.unwrap().token.number(), floor + 1);
 
     proxy.freeze();
     for _ in 0..20 {
@@ -78,5 +81,5 @@ async fn cancelled_requests_count_and_a_quick_link_wins_at_once() {
     proxy.heal();
     // Each request that was sent has used up a token.
     let token = lease.acquire(None).await.unwrap().token.number();
-    assert!(token <= 6, "{token}");
+    assert!(token <= floor + 6, "{token}");
 }
