@@ -25,6 +25,8 @@ pub(super) struct Ended<E> {
     pub(super) delivered: usize,
     /// The message id, the attempt number and the error of the delivery that failed.
     pub(super) failed: Option<(String, u32, DeliveryError<E>)>,
+    /// The time that the last delivery took.
+    pub(super) took: Duration,
     /// True if the failed delivery has used all or nearly all of its time. A service that reads
     /// the deadline returns its own error then.
     pub(super) is_cut_off: bool,
@@ -71,7 +73,7 @@ where
 {
     let mut delivered: usize = 0;
     let mut failed = None;
-    let mut is_cut_off = false;
+    let mut took = Duration::ZERO;
     let limit = lease.mul_f64(0.5);
     for message in messages {
         if delivered > 0 && began.elapsed() > lease.mul_f64(0.25) {
@@ -85,13 +87,13 @@ where
             Some(trace) => trace.in_span(span.clone(), sending).await,
             None => sending.instrument(span.clone()).await,
         };
+        took = sent_at.elapsed();
         match sent {
             Ok(()) => delivered = delivered.saturating_add(1),
             Err(failure) => {
                 span.record("otel.status_code", "error");
                 span.record("error.type", failure.label());
                 failed = Some((id, attempt, failure));
-                is_cut_off = sent_at.elapsed() >= limit.mul_f64(CUT_OFF_SHARE);
                 break;
             }
         }
@@ -100,8 +102,9 @@ where
         claim,
         began,
         delivered,
+        is_cut_off: failed.is_some() && took >= limit.mul_f64(CUT_OFF_SHARE),
         failed,
-        is_cut_off,
+        took,
     }
 }
 

@@ -15,11 +15,11 @@ mod health;
 mod message;
 mod policy;
 mod relay;
-mod set_aside;
 mod staged;
 mod statements;
 mod status;
 mod telemetry;
+mod undelivered;
 mod worker;
 
 #[doc = include_str!("../../docs/debezium.md")]
@@ -29,5 +29,5 @@ pub use config::{Poisoned, RelayConfig};
 pub use handle::Outbox;
 pub use message::{Delivery, Message};
 pub use relay::Relay;
-pub use set_aside::SetAside;
 pub use status::Status;
+pub use undelivered::{Failing, SetAside};

@@ -24,11 +24,8 @@ const BATCH: u32 = 1000;
 /// Any number of relays may run at once, in any number of processes.
 ///
 /// # Limits
-/// - The relay takes one successful delivery for the end of an outage. If the outage continues, the
-///   further attempts of the messages that had already failed count. Such a message can be set
-///   aside at its first failure after the outage, and the recovery does not end its backoff.
-/// - A message that crashes the process also uses up the attempts of other relays in that process.
-///   So a healthy message of another outbox can be set aside with it.
+/// A message that crashes the process also counts as a crash for the other relays in that process.
+/// So a healthy message of another outbox can be set aside with it.
 #[derive(Clone, Debug)]
 #[must_use = "a relay delivers only while it runs"]
 pub struct Relay<S, P = deadpool_postgres::Pool, C = ByError> {

@@ -1,7 +1,6 @@
 //! The backoff of a message, beside slow deliveries and after an outage.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
 use mainstay_postgres::outbox::{Message, RelayConfig};
@@ -61,35 +60,6 @@ async fn slow_failures_get_at_most_two_early_attempts() {
         }
         let too_many = fixture.count("messages", "attempts > 8").await;
         assert_eq!(too_many, 0, "{count} messages, length {length}");
-    }
-}
-
-#[tokio::test]
-async fn backoff_starts_again_after_an_outage() {
-    for (attempts, failures) in [(20, 1), (20, 3), (1000, 2)] {
-        let fixture = Fixture::new().await;
-        commit_failed(&fixture, &["good", "good", "flaky"], attempts).await;
-        let calls = Arc::new(AtomicU32::new(0));
-        // After 20 attempts, the backoff has reached its longest.
-        let config = quick().lease(HOUR).max_delay(HOUR);
-        let _relay = Received::default().relay(&fixture.outbox, config, move |delivery| {
-            let is_down = (attempts..=attempts + 2).contains(&delivery.attempt());
-            let is_flaky = delivery.message().topic() == "flaky";
-            let fails = is_down || is_flaky && calls.fetch_add(1, Relaxed) < failures;
-            std::future::ready(if fails { Err("busy".into()) } else { Ok(()) })
-        });
-        let have_failed = async |times: u32| {
-            let condition = format!("attempts = {}", attempts + times);
-            fixture.count("messages", &condition).await == 3
-        };
-        eventually(async || have_failed(1).await).await;
-        let expire = format!("UPDATE {}.outbox_queues SET due = now()", fixture.schema);
-        let client = fixture.pool.get().await.unwrap();
-        client.batch_execute(&expire).await.unwrap();
-        eventually(async || have_failed(2).await).await;
-
-        fixture.commit([Message::new("good", "")]).await;
-        eventually(async || fixture.count("messages", "state = 1").await == 4).await;
     }
 }
 

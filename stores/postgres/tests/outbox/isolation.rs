@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use deadpool_postgres::{Manager, Pool};
-use mainstay_postgres::outbox::{Delivery, Message, Outbox};
+use mainstay_postgres::outbox::{Message, Outbox};
 use mainstay_postgres::{Database, Tables};
 use tokio_postgres::NoTls;
 use tower::BoxError;
@@ -156,9 +156,8 @@ async fn outage_sets_nothing_aside() {
         let fixture = Fixture::new().await;
         let (received, is_down) = (Received::default(), Arc::new(AtomicBool::new(false)));
         let down = Arc::clone(&is_down);
-        let config = quick().attempts(NonZeroU32::new(2).unwrap());
-        let _relay = received.relay(&fixture.outbox, config, move |delivery: Delivery| {
-            let fails = down.load(Relaxed) || delivery.message().topic() == "bad";
+        let _relay = received.relay(&fixture.outbox, quick(), move |_| {
+            let fails = down.load(Relaxed);
             async move {
                 if fails {
                     Err(BoxError::from("down"))
@@ -174,19 +173,9 @@ async fn outage_sets_nothing_aside() {
         fixture
             .commit((0..backlog).map(|_| Message::new("t", "")))
             .await;
-        eventually(async || fixture.count("messages", "attempts > 4").await == backlog).await;
+        eventually(async || fixture.count("messages", "attempts > 21").await == backlog).await;
         is_down.store(false, Relaxed);
         eventually(async || fixture.count("messages", "state = 1").await == backlog + 1).await;
-
-        // Among messages that are delivered, bad ones are set aside.
-        fixture
-            .commit([0; 2].map(|_| Message::new("bad", "")))
-            .await;
-        eventually(async || {
-            fixture.commit([Message::new("t", "")]).await;
-            fixture.count("messages", "state = 2").await == 2
-        })
-        .await;
     }
 }
 
@@ -199,13 +188,12 @@ async fn outage_right_after_a_delivery_dead_letters_no_message() {
         fixture.commit(messages).await;
         let (received, accepts) = (Received::default(), Arc::new(AtomicUsize::new(1)));
         let left = Arc::clone(&accepts);
-        let config = quick().attempts(NonZeroU32::new(2).unwrap());
-        let config = config.concurrency(claimed.try_into().unwrap());
+        let config = quick().concurrency(claimed.try_into().unwrap());
         let _relay = received.relay(&fixture.outbox, config, move |_| {
             let taken = left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
             async move { taken.map(drop).map_err(|_| "down".into()) }
         });
-        eventually(async || fixture.count("messages", "attempts > 4").await > 0).await;
+        eventually(async || fixture.count("messages", "attempts > 21").await > 0).await;
         accepts.store(usize::MAX, Relaxed);
         eventually(async || fixture.count("messages", "state = 1").await == 3).await;
     }

@@ -5,6 +5,7 @@ mod backoff;
 mod committed;
 mod cost;
 mod crashes;
+mod failing;
 mod formats;
 mod isolation;
 mod order;

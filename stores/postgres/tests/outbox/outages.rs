@@ -2,11 +2,11 @@
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use mainstay::{Executed, Failure, Kind, Outcome, Pushback, Rejection};
-use mainstay_postgres::outbox::{Delivery, Message, Relay};
+use mainstay_postgres::outbox::{Delivery, Message, Poisoned, Relay};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, service_fn};
 
@@ -69,46 +69,57 @@ async fn first_delivery_after_an_outage_ends_the_backoff() {
 }
 
 #[tokio::test]
-async fn message_has_all_of_its_attempts_after_an_outage() {
-    const ATTEMPTS: u32 = 5;
-    // The attempts in the outage, and the failures of one message after it.
-    for (outage, failures) in [(3, 4), (5, 1), (5, 4), (12, 4), (5, u32::MAX)] {
+async fn partial_outage_delays_messages_and_keeps_their_order() {
+    for relays in [1, 3] {
         let fixture = Fixture::new().await;
-        let messages = ["good", "good", "flaky"].map(|payload| Message::new("t", payload));
+        let message = |key, number| Message::new("broken", format!("{key} {number}")).with_key(key);
+        let keys = ["a", "b", "c", "d"];
+        let messages = (0..3).flat_map(|number| keys.map(|key| message(key, number)));
         fixture.commit(messages).await;
-        let is_back = Arc::new(AtomicBool::new(false));
-        let calls = Arc::new(AtomicU32::new(0));
-        let (works, flaky_calls) = (Arc::clone(&is_back), Arc::clone(&calls));
+        let (accepted, is_back) = (Received::default(), Arc::new(AtomicBool::new(false)));
+        let (log, works) = (accepted.clone(), Arc::clone(&is_back));
         let respond = move |delivery: Delivery| {
-            let is_flaky = delivery.message().payload() == "flaky";
-            std::future::ready(if !works.load(Relaxed) {
-                Err("refused".into())
-            } else if is_flaky && flaky_calls.fetch_add(1, Relaxed) < failures {
-                Err("busy".into())
-            } else {
-                Ok(())
+            std::future::ready(match delivery.message().topic() {
+                "broken" if !works.load(Relaxed) => Err("no leader for this partition".into()),
+                "broken" => {
+                    log.0.lock().unwrap().push(delivery);
+                    Ok(())
+                }
+                _ => Ok(()),
             })
         };
-        let config = quick()
-            .lease(HOUR)
-            .attempts(NonZeroU32::new(ATTEMPTS).unwrap());
-        let relay = Received::default().relay(&fixture.outbox, config, respond);
-        let has_failed = format!("state = 0 AND attempts >= {outage}");
-        eventually(async || fixture.count("messages", &has_failed).await == 3).await;
+        for _ in 0..relays {
+            Received::default().relay(&fixture.outbox, quick().lease(HOUR), respond.clone());
+        }
+        eventually(async || {
+            fixture.commit([Message::new("healthy", "")]).await;
+            fixture
+                .count("messages", "state = 0 AND attempts > 30")
+                .await
+                == 4
+        })
+        .await;
 
         is_back.store(true, Relaxed);
-        eventually(async || fixture.count("messages", "state = 0").await == 0).await;
-        relay.abort();
-        let set_aside = fixture.count("messages", "state = 2").await;
-        assert_eq!(
-            set_aside,
-            i64::from(failures >= ATTEMPTS),
-            "{outage}, {failures}"
-        );
-        assert!(
-            calls.load(Relaxed) > failures.min(ATTEMPTS - 1),
-            "{calls:?}"
-        );
+        let mut payloads = accepted.wait_for(12).await;
+        payloads.sort_by_key(|payload| payload.chars().next());
+        let expected = keys.map(|key| [0, 1, 2].map(|number| format!("{key} {number}")));
+        assert_eq!(payloads, expected.as_flattened());
+    }
+}
+
+#[tokio::test]
+async fn limit_of_attempts_counts_the_failures_of_an_outage() {
+    let three = quick().attempts(NonZeroU32::new(3).unwrap());
+    for (config, attempts) in [(three, 3), (quick().poisoned(Poisoned::SkipMessage), 20)] {
+        let fixture = Fixture::new().await;
+        fixture
+            .commit(["a", "b"].map(|payload| Message::new("t", payload)))
+            .await;
+        let is_down = |_| async { Err("refused".into()) };
+        let _relay = Received::default().relay(&fixture.outbox, config.lease(HOUR), is_down);
+        let set_aside = format!("state = 2 AND attempts = {attempts}");
+        eventually(async || fixture.count("messages", &set_aside).await == 2).await;
     }
 }
 

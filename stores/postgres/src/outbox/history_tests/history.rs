@@ -45,8 +45,10 @@ pub(super) enum Kind {
 
 #[derive(Clone, Debug)]
 pub(super) struct Outage {
-    /// Each delivery that begins in this period fails.
+    /// Each affected delivery that begins in this period fails.
     pub(super) period: Range<Duration>,
+    /// True if it affects only every third message, as one broken partition does.
+    pub(super) is_partial: bool,
     pub(super) manner: Manner,
     /// The first delivery of the outage after this time succeeds, unless its message is bad.
     pub(super) stray_success: Option<Duration>,
@@ -61,6 +63,7 @@ pub(super) struct History {
     /// The manner of the failures outside an outage.
     pub(super) failures: Manner,
     pub(super) outages: Vec<Outage>,
+    pub(super) relays: usize,
     pub(super) end: Duration,
 }
 
@@ -78,6 +81,12 @@ impl History {
                 .last()
                 .map_or(Duration::ZERO, |last| last.period.end);
             let outage = Outage::generate(rng, start.max(recovery));
+            while outage.is_partial && now + 20 * SECOND < outage.period.end {
+                now += rng
+                    .duration(SECOND..=10 * SECOND)
+                    .max(outage.length() / 100);
+                messages.push((now, Kind::Healthy));
+            }
             // A small backlog keeps the test quick, so the traffic skips most of a long outage.
             if now < outage.period.end {
                 now = now.max(outage.period.end.saturating_sub(10 * SECOND));
@@ -110,21 +119,55 @@ impl History {
             successes: pick(rng, &Manner::OF_SUCCESS),
             failures: pick(rng, &Manner::OF_FAILURE),
             outages,
-            end: now + 30 * MINUTE,
+            relays: pick(rng, &[1, 1, 2, 3]),
+            end: now + 150 * MINUTE,
+        }
+    }
+
+    /// Returns six hours with `count` messages that hang, beside a healthy one every 30 s.
+    pub(super) fn with_hanging_messages(count: u32, relays: usize) -> Self {
+        let end = 360 * MINUTE;
+        let hanging = (0..count).map(|number| (number * SECOND, Kind::Bad));
+        let healthy = (0..700).map(|number| (number * 30 * SECOND, Kind::Healthy));
+        let mut messages: Vec<_> = hanging.chain(healthy).collect();
+        messages.sort_by_key(|(at, _)| *at);
+        Self {
+            messages,
+            successes: Manner::Slow,
+            failures: Manner::Hangs,
+            outages: Vec::new(),
+            relays,
+            end,
         }
     }
 }
 
 impl Outage {
+    pub(super) fn affects(&self, message: usize, now: Duration) -> bool {
+        self.period.contains(&now) && (!self.is_partial || message % 3 == 0)
+    }
+
+    fn length(&self) -> Duration {
+        self.period.end.saturating_sub(self.period.start)
+    }
+
     fn generate(rng: &Rng, start: Duration) -> Self {
         let longest = pick(
             rng,
-            &[6 * SECOND, 6 * SECOND, MINUTE, 15 * MINUTE, 100 * MINUTE],
+            &[
+                6 * SECOND,
+                6 * SECOND,
+                MINUTE,
+                15 * MINUTE,
+                100 * MINUTE,
+                300 * MINUTE,
+            ],
         );
         let end = start + rng.duration(longest / 2..=longest);
         let stray_success = rng.duration(start..=end);
         Self {
             period: start..end,
+            is_partial: pick(rng, &[false, false, true]),
             manner: pick(rng, &Manner::OF_FAILURE),
             stray_success: pick(rng, &[None, None, Some(stray_success)]),
         }

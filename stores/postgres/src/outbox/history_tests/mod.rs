@@ -1,4 +1,4 @@
-//! Laws for a relay's decisions, in random histories on the paused clock.
+//! Laws for the decisions of one or several relays, in random histories on the paused clock.
 //!
 //! `MAINSTAY_SEED` sets the first seed, and `MAINSTAY_ROUNDS` the number of histories.
 
@@ -15,108 +15,107 @@ use mainstay_store_tests::rounds;
 use tokio::runtime::Builder;
 
 use crate::outbox::policy::Decision;
-use history::{History, Kind, MINUTE, SECOND};
+use history::{History, Kind, MINUTE, Manner, Outage, SECOND};
 use run::Attempt;
 
 /// The default settings, as the docs state them.
-const ATTEMPTS: usize = 20;
 const CONCURRENCY: u32 = 32;
 const MAX_DELAY: Duration = Duration::from_secs(300);
+const LONGEST_WAIT: Duration = Duration::from_secs(3600);
 const LONGEST_DELIVERY: Duration = Duration::from_secs(15);
 
-/// A documented case in which a law is weaker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Exception {
-    /// A message failed in an outage, although a delivery had succeeded since its first failure.
-    /// The relay takes that success for the end of the outage. So the further attempts count, and
-    /// the real end does not shorten their backoff.
-    SuccessInOutage,
-    /// A message was the only one that failed in an outage, and it failed again afterwards. It
-    /// looks like a bad message, so its attempts count and its backoff keeps growing.
-    FailedAlone,
+/// O1.
+#[test]
+fn nothing_is_set_aside_and_each_good_message_arrives_o1() {
+    check_histories(|record| {
+        let is_set_aside = |it: &&Attempt| matches!(it.decision, Decision::SetAside { .. });
+        let set_aside = record.attempts.iter().find(is_set_aside);
+        assert!(set_aside.is_none(), "{set_aside:?}");
+        for message in record.messages(|kind| kind != Kind::Bad) {
+            let attempts = record.attempts_of(message);
+            assert!(attempts.last().unwrap().is_delivery(), "{attempts:#?}");
+        }
+    });
 }
 
-/// H2 and H3. The law has two exceptions, because the relay cannot distinguish a bad message from
-/// an outage until it has delivered another message:
-/// - That delivery lets the backoff start again, if other messages have failed too.
-/// - Two attempts may be early: one after that delivery, and one after a failure that was running
-///   at the end of an outage.
+/// H1. A relay cannot distinguish a bad message from an outage until it has delivered another one.
+/// So it may make two attempts early: one after that delivery, and one after a failure that was
+/// running at the end of an outage.
 #[test]
-fn bad_message_keeps_a_growing_backoff_h2() {
+fn bad_message_keeps_a_growing_backoff_h1() {
     check_histories(|record| {
         for message in record.messages(|kind| kind == Kind::Bad) {
             let attempts = record.attempts_of(message);
-            let restart = record.restart(message);
             let is_early = |index: &usize| {
-                let since_restart = restart.and_then(|restart| index.checked_sub(restart));
                 let (failed, next) = (attempts[*index], attempts[index + 1]);
-                let wait = next.began.saturating_sub(failed.ended);
-                wait < shortest_backoff(since_restart.unwrap_or(*index))
+                next.began.saturating_sub(failed.ended) < shortest_backoff(*index)
             };
             let early: Vec<_> = (0..attempts.len() - 1).filter(is_early).collect();
-            assert!(early.len() <= 2, "early after {early:?}: {attempts:#?}");
+            let most = 2 * record.history.relays;
+            assert!(early.len() <= most, "early after {early:?}: {attempts:#?}");
         }
     });
 }
 
-/// O1. The docs give about 45 minutes. The jitter can take a third of that, and each of the two
-/// early attempts saves up to 150 s more.
+/// H1. A single relay tries each message again right after its first delivery. Without a new
+/// message, that delivery is a scheduled retry.
+///
+/// The backoff runs to its end in two cases: another relay has set it, or a delivery in the outage
+/// has already looked like the recovery.
 #[test]
-fn message_is_not_set_aside_much_too_soon_o1() {
+fn backlog_drains_soon_after_a_whole_outage_h1() {
     check_histories(|record| {
-        for message in record.set_aside() {
-            let attempts = record.attempts_of(message);
-            let last = attempts.last().unwrap();
-            let took = last.ended.saturating_sub(attempts[0].began);
-            assert!(attempts.len() >= ATTEMPTS, "{attempts:#?}");
-            assert!(took >= 24 * MINUTE, "after {took:?}: {attempts:#?}");
-        }
-    });
-}
-
-/// H1 and H3. A flaky message fails once more after the outage, which shows if the outage has used
-/// up its attempts.
-#[test]
-fn outage_alone_sets_nothing_aside_h1() {
-    check_histories(|record| {
-        for message in record.set_aside() {
-            let is_excused =
-                record.kind(message) == Kind::Bad || record.exception(message).is_some();
-            assert!(is_excused, "{:#?}", record.attempts_of(message));
-        }
-    });
-}
-
-/// H2. The time counts from the first delivery after the outage. If no new message is staged, that
-/// delivery is a scheduled retry.
-#[test]
-fn backlog_drains_soon_after_an_outage_h2() {
-    check_histories(|record| {
-        let Some(outage) = record.history.outages.last() else {
+        let Some(outage) = record.history.outages.last().filter(|it| !it.is_partial) else {
             return;
         };
         let recovery = outage.period.end;
-        let mut backlog = record.messages(|kind| kind != Kind::Bad);
-        backlog.retain(|message| {
-            let attempts = record.attempts_of(*message);
-            attempts[0].began < recovery && attempts.last().unwrap().began >= recovery
-        });
         let mut deliveries = record.attempts.iter().filter(|it| it.is_delivery());
         let first_delivery = deliveries.find(|delivery| delivery.began >= recovery);
-        for message in backlog {
-            let attempts = record.attempts_of(message);
-            let last = attempts.last().unwrap();
-            let work = record.longest_drain(recovery..last.began);
-            // Without an early end, a flaky message can wait for two whole backoffs.
-            let mut latest = recovery + 2 * MAX_DELAY + work;
-            if record.exception(message).is_none() {
-                latest = latest.min(first_delivery.unwrap().ended + work);
+        for (message, retry) in record.retries_after(outage) {
+            let mut latest = recovery + MAX_DELAY;
+            if record.history.relays == 1 && !record.has_failed_beside_delivery(message) {
+                latest = latest.min(first_delivery.unwrap().ended);
             }
-            let is_settled = !matches!(last.decision, Decision::Failed { .. });
-            assert!(is_settled, "{attempts:#?}");
-            assert!(last.began <= latest, "due at {latest:?}: {attempts:#?}");
+            record.assert_due(retry, recovery..latest);
         }
     });
+}
+
+/// O2 and O3.
+#[test]
+fn backlog_drains_within_a_wait_after_a_partial_outage_o2() {
+    check_histories(|record| {
+        for outage in record.history.outages.iter().filter(|it| it.is_partial) {
+            let recovery = outage.period.end;
+            for (_, retry) in record.retries_after(outage) {
+                let wait = match outage.manner {
+                    Manner::AtOnce => MAX_DELAY,
+                    _ => LONGEST_WAIT,
+                };
+                record.assert_due(retry, recovery..recovery + wait);
+            }
+        }
+    });
+}
+
+/// O3. While their backoff is still short, the hanging messages are all due before a new one.
+#[test]
+fn hanging_messages_do_not_starve_the_good_ones_o3() {
+    for (count, relays) in [(300, 1), (800, 1), (1500, 2)] {
+        let history = History::with_hanging_messages(count, relays);
+        let record = Record::of_history(0, history, &Rng::seeded(0));
+        let one_round = LONGEST_DELIVERY * (count / CONCURRENCY + 2);
+        for message in record.messages(|kind| kind == Kind::Healthy) {
+            let staged = record.history.messages[message].0;
+            let wait = record.attempts_of(message)[0].began.saturating_sub(staged);
+            let longest = if staged < 240 * MINUTE {
+                one_round
+            } else {
+                SECOND
+            };
+            assert!(wait <= longest, "{count} hang: {wait:?} at {staged:?}");
+        }
+    }
 }
 
 /// Returns the shortest wait after the attempt with this index, counted from 0.
@@ -147,7 +146,7 @@ impl Drop for Seed {
     }
 }
 
-/// A history, and the attempts of its relay in the order of their results.
+/// A history, and the attempts of its relays in the order of their results.
 struct Record {
     seed: u64,
     history: History,
@@ -162,12 +161,15 @@ impl Attempt {
 
 impl Record {
     fn of_seed(seed: u64) -> Self {
-        let _seed = Seed(seed);
         let rng = Rng::seeded(seed);
-        let history = History::generate(&rng);
+        Self::of_history(seed, History::generate(&rng), &rng)
+    }
+
+    fn of_history(seed: u64, history: History, rng: &Rng) -> Self {
+        let _seed = Seed(seed);
         let mut runtime = Builder::new_current_thread();
         let runtime = runtime.enable_time().start_paused(true).build().unwrap();
-        let attempts = runtime.block_on(run::run(&history, &rng));
+        let attempts = runtime.block_on(run::run(&history, rng));
         Self {
             seed,
             history,
@@ -184,71 +186,51 @@ impl Record {
         all.filter(|it| is_wanted(self.kind(*it))).collect()
     }
 
-    fn set_aside(&self) -> impl Iterator<Item = usize> {
-        let is_set_aside = |it: &&Attempt| matches!(it.decision, Decision::SetAside { .. });
-        let attempts = self.attempts.iter().filter(is_set_aside);
-        attempts.map(|attempt| attempt.message)
-    }
-
     fn attempts_of(&self, message: usize) -> Vec<Attempt> {
         let attempts = self.attempts.iter().filter(|it| it.message == message);
         attempts.copied().collect()
     }
 
-    /// Splits the attempts at the first delivery that began no earlier than the message's first
-    /// attempt.
-    fn split_at_delivery(&self, message: usize) -> (&[Attempt], &[Attempt]) {
-        let first = self.attempts_of(message)[0].began;
-        let mut attempts = self.attempts.iter();
-        let delivery = attempts.position(|it| it.is_delivery() && it.began >= first);
-        self.attempts
-            .split_at(delivery.unwrap_or(self.attempts.len()))
+    /// Returns the good messages whose last attempt before the end of `outage` failed in it, each
+    /// with its next attempt.
+    fn retries_after(&self, outage: &Outage) -> Vec<(usize, Attempt)> {
+        let retry = |message| {
+            let attempts = self.attempts_of(message);
+            let sent = |attempt: &Attempt| attempt.began + run::ROUND_TRIP;
+            let pair = attempts.windows(2).find(|pair| {
+                outage.affects(message, sent(&pair[0])) && sent(&pair[1]) >= outage.period.end
+            });
+            pair.map(|pair| (message, pair[1]))
+        };
+        let good = self.messages(|kind| kind != Kind::Bad);
+        good.into_iter().filter_map(retry).collect()
     }
 
-    /// Returns the number of the message's attempts after which its backoff may start again.
-    fn restart(&self, message: usize) -> Option<usize> {
-        let (before, _) = self.split_at_delivery(message);
-        let count = before.iter().filter(|it| it.message == message).count();
-        (!self.has_failed_alone(message)).then_some(count)
-    }
-
-    /// Returns true if no other message failed between a delivery and this message's next attempt,
-    /// in the time before [`split_at_delivery`](Self::split_at_delivery).
-    fn has_failed_alone(&self, message: usize) -> bool {
-        let (before, _) = self.split_at_delivery(message);
-        let mut others_fail = false;
-        let mut is_alone = true;
-        for attempt in before {
-            if attempt.message == message {
-                is_alone &= !others_fail;
-            } else {
-                others_fail = !attempt.is_delivery();
-            }
-        }
-        is_alone
-    }
-
-    fn exception(&self, message: usize) -> Option<Exception> {
-        let (_, after) = self.split_at_delivery(message);
+    /// Returns true if a message failed in an outage, although a delivery had succeeded since its
+    /// first attempt.
+    fn has_failed_beside_delivery(&self, message: usize) -> bool {
+        let attempts = self.attempts_of(message);
+        let mut deliveries = self.attempts.iter().filter(|it| it.is_delivery());
+        let Some(delivery) = deliveries.find(|it| it.began >= attempts[0].began) else {
+            return false;
+        };
         let is_in_outage = |attempt: &Attempt| {
             let mut outages = self.history.outages.iter();
-            let sent = attempt.began + run::ROUND_TRIP;
-            outages.any(|outage| outage.period.contains(&sent))
+            outages.any(|outage| outage.affects(message, attempt.began + run::ROUND_TRIP))
         };
-        let delivery = after.first()?;
-        let mut own = after.iter().filter(|it| it.message == message);
-        if own.any(|it| it.began >= delivery.ended && is_in_outage(it)) {
-            return Some(Exception::SuccessInOutage);
-        }
-        let is_flaky = self.kind(message) == Kind::Flaky;
-        (is_flaky && self.has_failed_alone(message)).then_some(Exception::FailedAlone)
+        attempts
+            .iter()
+            .any(|it| it.began >= delivery.ended && is_in_outage(it))
     }
 
-    /// Returns a limit for the time that the relay needs for the attempts which begin in `period`.
-    /// It adds a running failure, the failure of a flaky message, and their short backoffs.
-    fn longest_drain(&self, period: Range<Duration>) -> Duration {
-        let attempts = self.attempts.iter().filter(|it| period.contains(&it.began));
+    /// Checks that `retry` was due by the end of `period`. It may also wait for its own running
+    /// failure, and for the other attempts since the start of `period`.
+    fn assert_due(&self, retry: Attempt, period: Range<Duration>) {
+        let earlier = |it: &&Attempt| (period.start..retry.began).contains(&it.began);
+        let attempts = self.attempts.iter().filter(earlier);
         let busy: Duration = attempts.map(|it| it.ended.saturating_sub(it.began)).sum();
-        busy / CONCURRENCY + 2 * LONGEST_DELIVERY + 10 * SECOND
+        let latest = period.end + busy / CONCURRENCY + 2 * LONGEST_DELIVERY;
+        let attempts = self.attempts_of(retry.message);
+        assert!(retry.began <= latest, "due at {latest:?}: {attempts:#?}");
     }
 }

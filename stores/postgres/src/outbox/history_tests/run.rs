@@ -1,7 +1,9 @@
-//! Runs a history through a relay's worker. Only the tables are a model.
+//! Runs a history through the workers of its relays. Only the tables are a model.
 
 use std::collections::{BTreeSet, HashSet};
+use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::Duration;
 
 use deadpool_postgres::{Manager, Pool};
@@ -29,7 +31,7 @@ pub(super) struct Attempt {
     pub(super) decision: Decision,
 }
 
-/// Runs one relay with the default settings. Returns its attempts, in the order of their results.
+/// Runs the relays with the default settings. Returns their attempts, in the order of their results.
 pub(super) async fn run(history: &History, rng: &Rng) -> Vec<Attempt> {
     let start = Instant::now();
     let broker = Arc::new(Mutex::new(Broker {
@@ -47,31 +49,49 @@ pub(super) async fn run(history: &History, rng: &Rng) -> Vec<Attempt> {
     let outbox = Outbox::new(&Database::new(Pool::builder(manager).build().unwrap()));
     let config = RelayConfig::default();
     let concurrency = config.concurrency.get();
-    let mut worker = Worker::new(Relay::new("test", outbox, service, config).unwrap());
-    worker.rng = rng.clone();
+    let relay = Relay::new("test", outbox, service, config).unwrap();
+    let mut workers: Vec<_> = (0..history.relays)
+        .map(|_| Worker::new(relay.clone()))
+        .collect();
+    for worker in &mut workers {
+        worker.rng = rng.clone();
+    }
 
     let mut table = Table::new(history);
     while start.elapsed() < history.end {
-        let has_room = worker.running.len() < concurrency;
+        let has_room = workers.iter().any(|it| it.running.len() < concurrency);
         let due = table.next_due().filter(|_| has_room);
+        let record_result = poll_fn(|cx| {
+            for worker in &mut workers {
+                if let Poll::Ready(Some(ended)) = worker.running.poll_join_next(cx) {
+                    worker.record(ended);
+                    return Poll::Ready(());
+                }
+            }
+            Poll::Pending
+        });
         tokio::select! {
             biased;
-            Some(ended) = worker.running.join_next() => worker.record(ended),
+            () = record_result => {}
             () = sleep_until(start + due.unwrap_or(history.end)) => {}
         }
-        let began = Instant::now();
-        for result in worker.results.drain(..) {
-            table.store(&result, began - start);
-        }
-        for key in worker.health.overdue.drain(..) {
-            table.end_backoff(&key, began - start);
-        }
-        let claims = table.claim(concurrency - worker.running.len(), began - start);
-        if !claims.is_empty() {
-            sleep(ROUND_TRIP).await;
-        }
-        for (claim, message) in claims {
-            worker.start(claim, vec![message], began);
+        // Any relay may be the next one to poll.
+        workers.rotate_left(usize::from(rng.bits().to_le_bytes()[0]) % history.relays);
+        for worker in &mut workers {
+            let began = Instant::now();
+            for result in worker.results.drain(..) {
+                table.store(&result, began - start);
+            }
+            for key in worker.health.overdue.drain(..) {
+                table.end_backoff(&key, began - start);
+            }
+            let claims = table.claim(concurrency - worker.running.len(), began - start);
+            if !claims.is_empty() {
+                sleep(ROUND_TRIP).await;
+            }
+            for (claim, message) in claims {
+                worker.start(claim, vec![message], began);
+            }
         }
     }
     table.attempts
@@ -94,7 +114,7 @@ impl Broker {
         let history = &mut self.history;
         let kind = history.messages[message].1;
         let mut outages = history.outages.iter_mut();
-        let failure = match outages.find(|outage| outage.period.contains(&now)) {
+        let failure = match outages.find(|outage| outage.affects(message, now)) {
             Some(outage) => {
                 let is_stray = |at: &mut Duration| *at <= now && kind != Kind::Bad;
                 let stray = outage.stray_success.take_if(is_stray);

@@ -1,4 +1,4 @@
-//! Messages that were set aside: lists, retries and deletes them.
+//! Messages that keep failing or were set aside: lists, retries and deletes them.
 
 use std::time::SystemTime;
 
@@ -12,24 +12,22 @@ use super::{Message, Outbox};
 /// The number of messages that one statement retries.
 const BATCH: i64 = 1000;
 
-/// A message that was set aside after its last attempt.
+/// A message whose last attempt has failed, and that waits for the next one.
 #[derive(Clone, Debug)]
-pub struct SetAside {
+pub struct Failing {
     id: String,
     message: Message,
     attempts: u32,
     error: String,
-    at: SystemTime,
 }
 
-impl SetAside {
+impl Failing {
     fn read(row: &Row, prefix: &str) -> Result<Self, Error> {
         Ok(Self {
             id: row.get("id")?,
             message: Message::read(row, prefix)?.0,
             attempts: row.get::<i32>("attempts")?.unsigned_abs(),
             error: String::from_utf8_lossy(row.get("error")?).into_owned(),
-            at: row.get("settled_at")?,
         })
     }
 
@@ -38,7 +36,7 @@ impl SetAside {
         &self.id
     }
 
-    /// Returns the message, or its readable parts if its row is not a valid message.
+    /// Returns the message.
     pub fn message(&self) -> &Message {
         &self.message
     }
@@ -52,6 +50,42 @@ impl SetAside {
     pub fn error(&self) -> &str {
         &self.error
     }
+}
+
+/// A message that was set aside after its last attempt.
+#[derive(Clone, Debug)]
+pub struct SetAside {
+    failed: Failing,
+    at: SystemTime,
+}
+
+impl SetAside {
+    fn read(row: &Row, prefix: &str) -> Result<Self, Error> {
+        Ok(Self {
+            failed: Failing::read(row, prefix)?,
+            at: row.get("settled_at")?,
+        })
+    }
+
+    /// Returns the id of the message.
+    pub fn id(&self) -> &str {
+        self.failed.id()
+    }
+
+    /// Returns the message, or its readable parts if its row is not a valid message.
+    pub fn message(&self) -> &Message {
+        self.failed.message()
+    }
+
+    /// Returns the number of attempts.
+    pub fn attempts(&self) -> u32 {
+        self.failed.attempts()
+    }
+
+    /// Returns the error of the last attempt.
+    pub fn error(&self) -> &str {
+        self.failed.error()
+    }
 
     /// Returns when the message was set aside, by the server's clock.
     pub fn at(&self) -> SystemTime {
@@ -60,6 +94,22 @@ impl SetAside {
 }
 
 impl<P: Driver> Outbox<P> {
+    /// Returns up to `limit` waiting messages that have failed at least once, the oldest first.
+    ///
+    /// It may read all waiting messages, so use [`status`](Self::status) for a health check.
+    ///
+    /// # Errors
+    /// Returns an error if the database does not respond in time.
+    pub async fn failing(&self, limit: u32) -> Result<Vec<Failing>, Error> {
+        let (server, statements) = (&self.queues.server, &self.queues.statements);
+        let limit: [Parameter<'_>; 1] = [(&i64::from(limit), Type::INT8)];
+        let rows = server
+            .query("outbox_list", &statements.list_failing, &limit)
+            .await?;
+        let read = |row| Failing::read(row, &statements.prefix);
+        rows.iter().map(read).collect()
+    }
+
     /// Returns up to `limit` messages that were set aside, the oldest first.
     ///
     /// # Errors
@@ -95,24 +145,32 @@ impl<P: Driver> Outbox<P> {
         self.retry_some(None).await
     }
 
-    /// Deletes messages that were set aside. Messages of their key that waited for them are
-    /// delivered. Returns the number of messages that were found.
+    /// Deletes messages that are [failing](Self::failing) or were set aside. Messages of their key
+    /// that waited for them are delivered. Returns the number of deleted messages.
+    ///
+    /// It skips a message while a relay is delivering it. Call it again after that attempt.
     ///
     /// After a change of [`Poisoned`](super::Poisoned) from `SkipMessage` to `StopKey`, a key can
     /// have an old skipped message, and a newer one that stops it. Deleting the old message also
     /// unblocks that key, so retry or delete the newer one first.
     ///
     /// # Errors
-    /// Returns an error if the database does not respond in time.
+    /// Returns an error if the database does not respond in time. Some messages may have been
+    /// deleted.
     pub async fn delete(&self, ids: &[impl AsRef<str>]) -> Result<u64, Error> {
         let (server, statements) = (&self.queues.server, &self.queues.statements);
         let ids: Vec<_> = ids.iter().map(AsRef::as_ref).collect();
-        let ids: [Parameter<'_>; 1] = [(&ids, Type::TEXT_ARRAY)];
-        let deleted = server
-            .query("outbox_delete", &statements.delete, &ids)
-            .await?;
-        self.wake();
-        Ok(deleted.len().try_into().unwrap_or(u64::MAX))
+        let parameters: [Parameter<'_>; 1] = [(&ids, Type::TEXT_ARRAY)];
+        let mut count = 0_usize;
+        for delete in [&statements.delete, &statements.delete_failing] {
+            // The second statement reads all waiting messages, so it runs only if it is needed.
+            if count < ids.len() {
+                let deleted = server.query("outbox_delete", delete, &parameters).await?;
+                count = count.saturating_add(deleted.len());
+                self.wake();
+            }
+        }
+        Ok(count.try_into().unwrap_or(u64::MAX))
     }
 
     /// Goes through the messages once, so that it ends even if relays set them aside again.
