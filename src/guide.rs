@@ -1059,7 +1059,6 @@ pub mod migrating {}
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[coordination.md#how-do-i]: crate::guide::coordination#how-do-i",
-    doc = "[coordination.md#in-one-process]: crate::guide::coordination#in-one-process",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
     doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
     cfg_attr(
@@ -1252,6 +1251,11 @@ pub mod scatter {}
     doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
     doc = "[coordination.md]: crate::guide::coordination",
     doc = "[coordination.md#defaults]: crate::guide::coordination#defaults",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#a-job-on-one-replica]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#a-job-on-one-replica"
+    ),
+    doc = "[postgres/README.md#a-job-on-one-replica]: crate::guide::elsewhere#stores-postgres-readme-md",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = ""
 )]
@@ -1606,11 +1610,6 @@ pub mod troubleshooting {}
     doc = "[postgres/operations.md#logical-replication]: crate::guide::elsewhere#stores-postgres-docs-operations-md",
     cfg_attr(
         docsrs,
-        doc = "[postgres/outbox.md#during-an-outage-of-the-broker]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/index.html#during-an-outage-of-the-broker"
-    ),
-    doc = "[postgres/outbox.md#during-an-outage-of-the-broker]: crate::guide::elsewhere#stores-postgres-docs-outbox-md",
-    cfg_attr(
-        docsrs,
         doc = "[postgres/outbox.md#guarantees]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/index.html#guarantees"
     ),
     doc = "[postgres/outbox.md#guarantees]: crate::guide::elsewhere#stores-postgres-docs-outbox-md",
@@ -1643,7 +1642,6 @@ pub mod troubleshooting {}
     doc = "[saga/README.md#participants]: crate::guide::elsewhere#crates-saga-readme-md",
     doc = "[scatter.md]: crate::guide::scatter",
     doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
-    doc = "[scheduled-jobs.md#in-a-service-that-keeps-running]: crate::guide::scheduled_jobs#in-a-service-that-keeps-running",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",

@@ -1,10 +1,12 @@
-//! Copies the programs of `docs/databases.md` into files that the test `databases` includes.
+//! Copies the programs of `docs/databases.md` and `docs/scheduled-jobs.md` into files that the
+//! tests include.
 
 use std::error::Error;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 const PAGE: &str = "../../docs/databases.md";
+const JOBS_PAGE: &str = "../../docs/scheduled-jobs.md";
 const WAIT: &str = "const WAIT: Duration = Duration::from_secs(10);";
 const SHORT_WAIT: &str = "const WAIT: Duration = Duration::from_secs(2);";
 
@@ -22,11 +24,29 @@ fn main() -> Result<(), Box<dyn Error>> {
         let changed = program.replace(WAIT, SHORT_WAIT);
         fs::write(folder.join(format!("{driver}-short-wait.rs")), changed)?;
     }
+    copy_scheduled_jobs(&folder)
+}
+
+/// Copies each program whole, and also without its end, which has the clock and the report.
+fn copy_scheduled_jobs(folder: &Path) -> Result<(), Box<dyn Error>> {
+    println!("cargo::rerun-if-changed={JOBS_PAGE}");
+    let page = fs::read_to_string(JOBS_PAGE)?;
+    for (name, heading, end) in [
+        ("postgres", "\n## With PostgreSQL\n", "const POLL"),
+        ("memory", "\n## In memory\n", "fn current_hour"),
+    ] {
+        let missing = || format!("{JOBS_PAGE} has no program for {name} that contains `{end}`");
+        let program = first_program(&page, heading).ok_or_else(missing)?;
+        let (start, _) = program.split_once(end).ok_or_else(missing)?;
+        fs::write(folder.join(format!("job-{name}.rs")), program)?;
+        fs::write(folder.join(format!("job-{name}-start.rs")), start)?;
+    }
     Ok(())
 }
 
 fn first_program<'a>(page: &'a str, heading: &str) -> Option<&'a str> {
     let (_, section) = page.split_once(heading)?;
-    let (_, block) = section.split_once("```rust,no_run\n")?;
+    let (_, block) = section.split_once("```rust")?;
+    let (_attributes, block) = block.split_once('\n')?;
     Some(block.split_once("```")?.0)
 }

@@ -2,6 +2,7 @@
 
 mod lock;
 mod receiver;
+mod scheduled_job;
 
 use std::time::Duration;
 
