@@ -61,7 +61,8 @@ fn bad_message_keeps_a_growing_backoff_h1() {
 /// message, that delivery is a scheduled retry.
 ///
 /// The backoff runs to its end in two cases: another relay has set it, or a delivery in the outage
-/// has already looked like the recovery.
+/// has already looked like the recovery. That backoff is above `max_delay` only if the message has
+/// also failed in an earlier outage.
 #[test]
 fn backlog_drains_soon_after_a_whole_outage_h1() {
     check_histories(|record| {
@@ -73,6 +74,9 @@ fn backlog_drains_soon_after_a_whole_outage_h1() {
         let first_delivery = deliveries.find(|delivery| delivery.began >= recovery);
         for (message, retry) in record.retries_after(outage) {
             let mut latest = recovery + MAX_DELAY;
+            if record.has_failed_in_earlier_outage(message) {
+                latest = recovery + LONGEST_WAIT;
+            }
             if record.history.relays == 1 && !record.has_failed_beside_delivery(message) {
                 latest = latest.min(first_delivery.unwrap().ended);
             }
@@ -204,6 +208,12 @@ impl Record {
         };
         let good = self.messages(|kind| kind != Kind::Bad);
         good.into_iter().filter_map(retry).collect()
+    }
+
+    fn has_failed_in_earlier_outage(&self, message: usize) -> bool {
+        let attempts = self.attempts_of(message);
+        let mut earlier = self.history.outages.iter().rev().skip(1);
+        earlier.any(|outage| attempts.iter().any(|it| outage.affects(message, it.began)))
     }
 
     /// Returns true if a message failed in an outage, although a delivery had succeeded since its
