@@ -417,6 +417,7 @@ pub mod caching {}
     doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
     doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
+    doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[stability.md]: crate::guide::stability",
     doc = "[testing.md#a-leader-lock]: crate::guide::testing#a-leader-lock",
