@@ -31,7 +31,7 @@ pub(super) struct Attempt {
     pub(super) decision: Decision,
 }
 
-/// Runs the relays with the default settings. Returns their attempts, in the order of their results.
+/// Runs the relays with the default settings. Returns their attempts, ordered by their end.
 pub(super) async fn run(history: &History, rng: &Rng) -> Vec<Attempt> {
     let start = Instant::now();
     let broker = Arc::new(Mutex::new(Broker {
