@@ -12,6 +12,7 @@ use crate::time::Instant;
 use crate::value::{current_name, normalize_name};
 
 use super::SettingsError;
+use super::nesting::{MAX_DEPTH, too_deep_at};
 use super::report::Unused;
 
 /// The source of settings.
@@ -87,6 +88,10 @@ impl Document {
             variables,
         };
         let text = &*document.text;
+        if let Some(start) = too_deep_at(text) {
+            let why = format!("the settings nest too deeply; the limit is {MAX_DEPTH} levels");
+            return Err(document.add_location(start, SettingsError::unreadable(why)));
+        }
         document.stacks = text.parse().map_err(|error: toml::de::Error| {
             let start = error.span().unwrap_or_default().start;
             let (before, after) = text.split_at_checked(start).unwrap_or((text, ""));

@@ -9,6 +9,7 @@ use crate::value::normalize_name;
 
 use super::SettingsError;
 use super::document::{Document, Origin};
+use super::nesting::too_deep_at;
 
 /// Separates the prefix, the stack, the layer and the setting in a variable's name.
 const SEPARATOR: &str = "__";
@@ -60,7 +61,9 @@ fn names_a_layer(name: &str, stacks: &[StackHandle]) -> bool {
 /// already.
 fn to_toml(value: &str) -> String {
     let value = value.trim().replace(['\r', '\n'], " ");
-    if value.parse::<Value>().is_ok() {
+    // Such a value must not be parsed. The document rejects it, and names its variable.
+    let is_too_deep = too_deep_at(&format!("name = {value}")).is_some();
+    if is_too_deep || value.parse::<Value>().is_ok() {
         value
     } else {
         quoted(&value)

@@ -14,6 +14,7 @@ mod environment;
 mod error;
 mod load;
 mod names;
+mod nesting;
 mod plan;
 mod reader;
 mod report;
