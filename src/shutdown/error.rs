@@ -27,8 +27,8 @@ impl ShutdownError {
         &self.cut
     }
 
-    /// Returns each stack whose requests with an idempotency key had not ended in time, with the
-    /// number of those requests. Their outcome is unknown.
+    /// Returns each stack or layer whose requests with an idempotency key had not ended in time,
+    /// with the number of those requests. Their outcome is unknown.
     pub fn cut_handlers(&self) -> &[(Name, u32)] {
         &self.cut_handlers
     }
