@@ -193,7 +193,7 @@ impl EndpointStats {
     pub(super) fn count(&mut self, end: End) {
         self.calls = self.calls.saturating_add(1);
         match end {
-            End::Ok => self.ok.increment(1),
+            End::Ok | End::Open => self.ok.increment(1),
             End::Cancelled | End::Panicked => self.cancelled.increment(1),
             End::Error | End::Failed(_) | End::Rejected(_) => {
                 self.failures = self.failures.saturating_add(1);

@@ -11,7 +11,6 @@ use crate::classify::{Classify, Outcome};
 use crate::context::{TriedEndpoints, enter_deadline, enter_superseded};
 use crate::error::{Kind, Rejection, StackError, boxed_rejection};
 use crate::replay::Replay;
-use crate::telemetry::End;
 use crate::time::{self, Instant, Timer};
 
 use super::policy::{is_final, rank};
@@ -130,11 +129,18 @@ where
                 this.first.set(None);
                 *this.hedge = None;
             }
-            let Ended { result, outcome } = match this.failed.take() {
+            let Ended {
+                mut result,
+                outcome,
+            } = match this.failed.take() {
                 Some(failed) if !is_final && failed.outranks(&ended) => *failed,
                 _ => ended,
             };
-            this.guard.close(End::classified(&result, outcome));
+            let end = this
+                .guard
+                .calls()
+                .end_of(&mut result, outcome, this.classify);
+            this.guard.close(end);
             return Poll::Ready(result);
         }
     }

@@ -52,11 +52,16 @@ impl Recent {
             Some(reason) => self.others.add(reason),
             None => {}
         }
-        let bucket = duration.map(Bucket::of);
-        if let Some(count) = bucket.and_then(|bucket| self.durations.get(usize::from(bucket.0))) {
-            count.add();
+        if let Some(duration) = duration {
+            self.add_duration(duration);
         }
         self.calls.add();
+    }
+
+    pub(super) fn add_duration(&self, duration: Duration) {
+        if let Some(count) = self.durations.get(usize::from(Bucket::of(duration).0)) {
+            count.add();
+        }
     }
 
     pub(crate) fn calls(&self) -> u32 {

@@ -7,6 +7,10 @@ pub(crate) struct Counter;
 
 impl Counter {
     #[expect(clippy::unused_self, reason = "the shape of metrics::Counter")]
+    pub(crate) const fn is_recorded(&self) -> bool {
+        false
+    }
+
     pub(crate) fn increment(&self, _by: u64) {}
 }
 

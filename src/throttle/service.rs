@@ -9,7 +9,7 @@ use tower::Service;
 use crate::classify::{ByError, Classify, Outcome};
 use crate::error::{Executed, Kind, StackError};
 use crate::sync::{ShardedArc, ShardedRef};
-use crate::telemetry::{CallGuard, End};
+use crate::telemetry::{CallGuard, Metered as _};
 use crate::value::Rng;
 
 use super::layer::Shared;
@@ -138,10 +138,15 @@ where
                 .reject(Kind::Throttled, Executed::No)
                 .into()));
         };
-        let result = ready!(inner.poll(cx));
+        let mut result = ready!(inner.poll(cx));
         let outcome = this.classify.classify(result.as_ref());
         this.call.end(outcome);
-        this.call.guard.end(End::classified(&result, outcome));
+        let end = this
+            .call
+            .guard
+            .calls()
+            .end_of(&mut result, outcome, this.classify);
+        this.call.guard.end(end);
         Poll::Ready(result)
     }
 }

@@ -69,7 +69,9 @@ where
 
     fn call(&mut self, mut request: Request<A>) -> Self::Future {
         let protocol = Protocol::new(Side::Client, &request);
+        let enclosing = tracing::Span::current().id();
         let span = tracing::info_span!(
+            parent: enclosing.filter(|_| !protocol.is_detached()),
             "attempt",
             otel.name = protocol.name(&request),
             otel.kind = "client"
