@@ -93,8 +93,6 @@ async fn main() -> Result<(), BoxError> {
     let entrance = Stack::server("gateway")
         // Otherwise a caller could choose the trace id, and force every request to be sampled.
         .map_trace(|trace| trace.boundary(Boundary::Restart))
-        // Otherwise one caller's short deadlines could open a service's circuit for all callers.
-        .without_deadline()
         .without_timeout() // it would cut long uploads, and each service's stack has a timeout
         .bulkhead(u32::MAX) // one slow service could fill a limit that all services share
         .registry(&registry)
@@ -180,9 +178,6 @@ fn forward(mut request: Request, address: &Authority) -> Request {
     // The parts are complete, so this cannot fail.
     *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
     request.headers_mut().remove(header::HOST); // it names the gateway
-    for deadline in ["x-request-timeout-ms", "grpc-timeout"] {
-        request.headers_mut().remove(deadline); // a caller could cause 504s with it
-    }
     remove_hop_by_hop(request.headers_mut());
     set_forwarded_for(&mut request);
     *request.version_mut() = http::Version::HTTP_11;

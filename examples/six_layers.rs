@@ -70,8 +70,8 @@ fn app() -> Result<Router, BoxError> {
         BreakerLayer::http("shop", breaker)?,
         // Below the retry, so that each attempt has its own time limit.
         TimeoutLayer::http("shop", 2 * SECOND)?,
-        // Innermost, so that no other layer can retry or cancel a POST or PATCH that has a key.
-        // With several users, write `.scope(..)`, or one user can get another's response.
+        // Innermost, so that no other layer can retry or cancel a request that has a key.
+        // This shop has no users. `docs/servers.md` shows the same layers with a `scope`.
         keys.single_tenant(),
     ));
     Ok(Router::new()

@@ -871,15 +871,6 @@ pub mod grpc {}
     doc = "[grpc.md#users-roles-and-idempotency-keys]: crate::guide::grpc#users-roles-and-idempotency-keys",
     cfg_attr(
         not(feature = "http"),
-        doc = "[mainstay::http::KeyHeader#nested-routers]: crate::guide::features"
-    ),
-    cfg_attr(
-        not(feature = "idempotency"),
-        doc = "[mainstay::http::KeyHeader#nested-routers]: crate::guide::features"
-    ),
-    doc = "[mainstay::http::KeyHeader#nested-routers]: crate::http::KeyHeader#nested-routers",
-    cfg_attr(
-        not(feature = "http"),
         doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::guide::features"
     ),
     cfg_attr(
@@ -928,6 +919,7 @@ pub mod grpc {}
     ),
     doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
     doc = "[retry.md]: crate::guide::retry",
+    doc = "[servers.md#overload]: crate::guide::servers#overload",
     doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
@@ -1534,7 +1526,6 @@ pub mod troubleshooting {}
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
-    doc = "[first-steps.md#trace-context]: crate::guide::first_steps#trace-context",
     doc = "[grpc.md#a-client]: crate::guide::grpc#a-client",
     doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
     doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
@@ -1564,15 +1555,6 @@ pub mod troubleshooting {}
         doc = "[mainstay::coordination::QuorumLease]: crate::guide::features"
     ),
     doc = "[mainstay::coordination::QuorumLease]: crate::coordination::QuorumLease",
-    cfg_attr(
-        not(feature = "http"),
-        doc = "[mainstay::http::KeyHeader#nested-routers]: crate::guide::features"
-    ),
-    cfg_attr(
-        not(feature = "idempotency"),
-        doc = "[mainstay::http::KeyHeader#nested-routers]: crate::guide::features"
-    ),
-    doc = "[mainstay::http::KeyHeader#nested-routers]: crate::http::KeyHeader#nested-routers",
     cfg_attr(
         not(feature = "switch"),
         doc = "[mainstay::switch]: crate::guide::features"

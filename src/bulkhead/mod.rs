@@ -265,7 +265,7 @@
 //! # Telemetry
 //! | Metric | Meaning |
 //! |---|---|
-//! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="bulkhead"`; `outcome` is `error` only if the inner service returned an error |
+//! | `mainstay_calls_total`, `mainstay_rejections_total` | as for every layer, with `layer="bulkhead"`; `outcome` is `error` if the inner service returned an error. As the outermost layer of a stack, it also counts a failed response |
 //! | `mainstay_call_duration_seconds` | histogram, only for [a stack's outermost layer or a timed name](crate::telemetry): duration of calls that were not cancelled, including their wait |
 //! | `mainstay_bulkhead_in_flight` | gauge: calls that hold a permit, except those that still count as waiting |
 //! | `mainstay_bulkhead_limit` | gauge: the adaptive limit, or 0 if the limit is fixed |

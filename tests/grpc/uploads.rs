@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use mainstay::stack::TonicChannel;
+use mainstay::stack::{Stack, TonicChannel};
 use mainstay::{grpc, retry::RetryLayer, timeout::TimeoutLayer};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -22,6 +22,7 @@ const END: &str = "end";
 #[derive(Clone, Default)]
 struct Storage {
     needs_end: bool,
+    has_stack: bool,
     time_per_piece: Duration,
     /// The number of pieces in each saved upload.
     saved: watch::Sender<Vec<u32>>,
@@ -54,7 +55,12 @@ impl Storage {
             }
         });
         let (channel, incoming) = connection();
-        tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
+        if self.has_stack {
+            let server = Server::builder().layer(Stack::grpc_server("files").build().unwrap());
+            tokio::spawn(server.serve_with_incoming(service, incoming));
+        } else {
+            tokio::spawn(Server::builder().serve_with_incoming(service, incoming));
+        }
         channel
     }
 }
@@ -86,10 +92,15 @@ async fn upload(client: TonicChannel, pause: Duration) -> Code {
 }
 
 #[tokio::test(start_paused = true)]
-async fn cut_upload_is_saved_unless_the_server_needs_its_end() {
-    for (needs_end, saved) in [(false, vec![3, 10]), (true, vec![10])] {
+async fn cut_upload_is_saved_only_without_a_stack_and_an_end() {
+    for (has_stack, needs_end, saved) in [
+        (false, false, vec![3, 10]),
+        (false, true, vec![10]),
+        (true, false, vec![10]),
+    ] {
         let storage = Storage {
             needs_end,
+            has_stack,
             ..Storage::default()
         };
         let channel = storage.serve();

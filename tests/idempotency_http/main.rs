@@ -11,6 +11,7 @@ mod handler;
 mod inner;
 mod keys;
 mod moved_layer;
+mod nested;
 mod outages;
 mod placements;
 mod replies;

@@ -4,6 +4,7 @@
 
 mod exchanges;
 mod hashes;
+mod prefixes;
 #[cfg(unix)]
 mod token_files;
 #[cfg(unix)]

@@ -1,5 +1,6 @@
 //! `Stack::server` under slow callers, long work and overload.
 
+mod abandoned;
 mod bodies;
 mod compile_error_fixes;
 mod excluded_errors;
@@ -16,6 +17,7 @@ mod retry_page;
 #[path = "../support/mod.rs"]
 pub mod support;
 mod time_limits;
+mod untrusted_callers;
 mod uploads;
 
 use axum::Router;

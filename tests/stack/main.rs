@@ -22,6 +22,7 @@ mod file_errors;
 mod file_forms;
 mod file_generated;
 mod file_late;
+mod file_nesting;
 mod file_reloads;
 mod file_sample;
 mod file_sources;

@@ -73,3 +73,17 @@ fn to_toml(value: &str) -> String {
 fn quoted(text: &str) -> String {
     Value::from(text).to_string()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deep_value_is_rejected_with_its_variable() {
+        let deep = format!("{{{} = ", ["a"; 79].join(".")).repeat(79) + "1" + &"}".repeat(79);
+        let variables = BTreeMap::from([("STACKS__SHOP".to_owned(), deep)]);
+        let error = document("STACKS", &variables, &[]).unwrap_err().to_string();
+        assert!(error.starts_with("STACKS__SHOP"), "{error}");
+        assert!(error.contains("nest too deeply"), "{error}");
+    }
+}

@@ -1,11 +1,19 @@
 //! A client and a server of tonic.
 
+use std::convert::Infallible;
+use std::future::ready;
+
+use http::{HeaderMap, Request, Response};
+use http_body_util::BodyExt as _;
 use mainstay::grpc::IdempotentMethods;
 use mainstay::stack::Stack;
 use mainstay_opentelemetry::WithOpenTelemetry as _;
 use opentelemetry::trace::SpanKind;
+use tonic::body::Body;
 use tonic::transport::{Endpoint, Server, server::TcpIncoming};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
+use tower::{ServiceExt as _, service_fn};
+use tracing::Instrument as _;
 
 use crate::fixtures::{Spans, assert_child, attribute, error};
 
@@ -39,4 +47,39 @@ async fn failed_call_of_tonic_has_its_code_on_both_sides() {
     }
     assert_eq!(error(request), None);
     assert_eq!(error(attempt).unwrap(), "NOT_FOUND");
+}
+
+/// Responds with one message, and then with the status `INTERNAL`.
+async fn fail_late(_: Request<Body>) -> Result<Response<Body>, Infallible> {
+    let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), 13.into())]);
+    let body = Body::new("message".to_owned()).with_trailers(ready(Some(Ok(trailers))));
+    Ok(Response::new(Body::new(body)))
+}
+
+#[tokio::test(start_paused = true)]
+async fn stream_ends_its_spans_late_and_holds_back_no_caller() {
+    let spans = Spans::record();
+    let api = Stack::grpc_server("api").opentelemetry().build().unwrap();
+    let stack = Stack::tonic_client("api", IdempotentMethods::default());
+    let server = api.service(service_fn(fail_late));
+    // A real server runs outside of its caller's spans.
+    let remote = service_fn(move |request| tokio::spawn(server.clone().oneshot(request)));
+    let remote = remote.map_response(Result::unwrap);
+    let client = stack.opentelemetry().build().unwrap().service(remote);
+
+    let request = Request::post("/shop.Stock/Watch").header("content-type", "application/grpc");
+    let call = client.oneshot(request.body(Body::empty()).unwrap());
+    let response = call.instrument(tracing::info_span!("job")).await.unwrap();
+    let job = spans.one("job");
+    assert_eq!(spans.all().len(), 1, "{:#?}", spans.all());
+
+    response.collect().await.unwrap();
+    let [_, request, attempt] = &spans.all()[..] else {
+        panic!("{:#?}", spans.all());
+    };
+    assert_child(attempt, &job);
+    assert_child(request, attempt);
+    for span in [request, attempt] {
+        assert_eq!(error(span).unwrap(), "INTERNAL");
+    }
 }

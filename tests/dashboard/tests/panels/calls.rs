@@ -7,6 +7,7 @@ use axum::{Router, body::Body, routing::get};
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::http::route;
+use mainstay::rate::{Rate, RateLayer};
 use mainstay::stack::{FunctionStack, Stack};
 use mainstay::timeout::TimeoutLayer;
 use tokio::time::{Instant, sleep, timeout};
@@ -44,6 +45,7 @@ async fn healthy_client_shows_its_rate_and_percentiles() -> TestResult {
     let mut dashboard = monitor.minute(calls).await;
 
     for title in [
+        "Failures of each stack",
         "Calls that failed",
         "Rejections by kind",
         "Circuits that are not closed",
@@ -59,7 +61,7 @@ async fn healthy_client_shows_its_rate_and_percentiles() -> TestResult {
     dashboard.assert_percentile("Duration, 99 %", "db retry", tally.percentile("ok", 99));
     assert_eq!(
         dashboard.menu("layer"),
-        ["breaker", "bulkhead", "retry", "timeout"]
+        ["breaker", "bulkhead", "retry", "stack", "timeout"]
     );
     dashboard.select_layer("retry");
     dashboard.assert_lines("Calls per second", &[("db retry", tally.count("ok"))]);
@@ -94,6 +96,7 @@ async fn outage_shows_failures_retries_and_the_open_circuit() -> TestResult {
     let rejected = tally.count("circuit_open");
     let failed = rejected + tally.count("bad gateway");
     let retries = tally.count("attempt") + rejected - 500.0;
+    dashboard.assert_lines("Failures of each stack", &[("stock", failed / 500.0)]);
     dashboard.select_layer("retry");
     dashboard.assert_lines("Calls per second", &[("stock retry", 500.0)]);
     dashboard.assert_lines("Calls that failed", &[("stock retry", failed / 500.0)]);
@@ -146,6 +149,7 @@ async fn hang_whose_clients_leave_shows_cancelled_calls() -> TestResult {
     });
     let mut dashboard = monitor.minute(calls).await;
 
+    dashboard.assert_lines("Failures of each stack", &[("shop cancelled", 1.0)]);
     dashboard.select_layer("deadline_server");
     dashboard.assert_lines(
         "Calls that failed",
@@ -232,8 +236,9 @@ async fn breaker_in_a_dry_run_counts_500s_and_rejects_no_call() -> TestResult {
         };
         tally.add(status(&app, path).await.as_str());
     });
-    let dashboard = monitor.minute(calls).await;
+    let mut dashboard = monitor.minute(calls).await;
 
+    dashboard.select_layer("breaker");
     let counts = ["500", "200", "404"].map(|status| tally.count(status));
     assert_eq!(counts, [300.0, 80.0, 20.0]);
     dashboard.assert_lines("Calls that failed", &[("shop breaker", 0.75)]);
@@ -241,6 +246,49 @@ async fn breaker_in_a_dry_run_counts_500s_and_rejects_no_call() -> TestResult {
     dashboard.assert_lines("Circuits that are not closed", &[]);
     dashboard.assert_lines("Errors that became a 500 or UNKNOWN", &[]);
     Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_server_shows_its_failures_whichever_layers_it_has() -> TestResult {
+    let monitor = Monitor::install();
+    let tally = Tally::new();
+    let routes = Router::new()
+        .route("/0", get(async || StatusCode::INTERNAL_SERVER_ERROR))
+        .route("/1", get(async || ()));
+    let limit = RateLayer::http("limited", Rate::per_second(5))?;
+    let limited = Stack::server("limited").without_deadline().rate(limit);
+    let bare = Stack::server("bare").without_deadline().without_bulkhead();
+    let servers = [
+        ("default", routes.clone().layer(Stack::server("default").build()?)),
+        ("limited", routes.clone().layer(limited.build()?)),
+        ("bare", routes.layer(bare.without_timeout().build()?)),
+    ];
+    let calls = send(400, millis(70), async |number| {
+        for (name, app) in &servers {
+            let status = status(app, &format!("/{}", number % 4)).await;
+            if status == 500 || status == 429 {
+                tally.add(name);
+            }
+        }
+    });
+    let dashboard = monitor.minute(calls).await;
+
+    let shares = servers.map(|(name, _)| (name, tally.count(name) / 400.0));
+    assert!(tally.count("limited") > tally.count("default"));
+    dashboard.assert_lines("Failures of each stack", &shares);
+    Ok(())
+}
+
+#[test]
+fn alert_of_the_guide_is_the_query_of_the_panel() {
+    let guide = include_str!("../../../../docs/operations.md");
+    let (_, alert) = guide.split_once("```text\nsum by (name)").unwrap();
+    let (alert, _) = alert.split_once("```").unwrap();
+    let panel = include_str!("../../../../docs/dashboard.json")
+        .replace(r#"name=~\"$name\","#, "")
+        .replace("$__rate_interval", "5m");
+    let plain = |text: &str| text.replace([' ', '\n', '\\'], "");
+    assert!(plain(&panel).contains(&plain(alert)), "{alert}");
 }
 
 #[tokio::test(start_paused = true)]

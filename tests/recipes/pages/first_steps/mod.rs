@@ -68,6 +68,23 @@ mod server {
     include!(concat!(env!("OUT_DIR"), "/first-steps-the-server.rs"));
 }
 
+#[cfg(unix)]
+mod server_process {
+    mod stand_ins;
+    mod tests;
+
+    use stand_ins::{axum, tokio};
+
+    /// Prints to the pipe that the test reads.
+    macro_rules! println {
+        ($line:literal) => {
+            std::println!($line)
+        };
+    }
+
+    include!(concat!(env!("OUT_DIR"), "/first-steps-the-server.rs"));
+}
+
 #[expect(clippy::unused_async, reason = "the page's work is a stand-in")]
 mod messages {
     mod tests;
@@ -108,14 +125,12 @@ mod log;
 use std::cell::RefCell;
 
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
-use mainstay::stack::Registry;
 
 thread_local! {
     static PRINTED: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
-async fn shut_down(registry: &Registry) {
+async fn shut_down() {
     let shutdown = Shutdown::on(async {}, ShutdownConfig::default()).unwrap();
-    let shutdown = shutdown.registry(registry);
     shutdown.server("http", |stop| stop).run().await.unwrap();
 }

@@ -1,4 +1,3 @@
-use mainstay::stack::Registry;
 use tonic::{Code, Request};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
@@ -14,7 +13,7 @@ fn request(token: &str) -> Request<HealthCheckRequest> {
 
 #[tokio::test(start_paused = true)]
 async fn replay_needs_the_token_and_the_role() {
-    let mut client = HealthClient::new(routes(&Registry::new()).unwrap());
+    let mut client = HealthClient::new(routes().unwrap());
     for (token, is_replay) in [
         ("Bearer acme-token", Err(Code::PermissionDenied)),
         ("Bearer acme-admin", Ok(false)),
@@ -32,6 +31,6 @@ async fn replay_needs_the_token_and_the_role() {
 
 #[tokio::test(start_paused = true)]
 async fn other_method_needs_no_role() {
-    let mut client = HealthClient::new(routes(&Registry::new()).unwrap());
+    let mut client = HealthClient::new(routes().unwrap());
     client.watch(request("Bearer acme-token")).await.unwrap();
 }

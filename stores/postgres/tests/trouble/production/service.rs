@@ -1,9 +1,9 @@
-use axum::{Router, routing::post};
+use axum::{Router, extract::Request, middleware::map_request, routing::post};
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::http::DrainBodyLayer;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
-use mainstay::stack::{Registry, Stack};
+use mainstay::stack::Stack;
 use mainstay_postgres::{Database, PostgresStore};
 
 #[tokio::main]
@@ -24,24 +24,40 @@ async fn serve(address: &str, url: &str, app_pool: Pool) -> Result<(), BoxError>
 
     // 2. A bulkhead admits 1.5 times the size of `app_pool`, and queues the rest.
     let max_wait = Duration::from_secs(8);
-    let registry = Registry::new();
     let stack = Stack::server("shop")
         .bulkhead(BulkheadConfig::from(15).queue(300).max_wait(max_wait))
-        .idempotency(idempotency.single_tenant()) // several accounts need `scope`
-        .registry(&registry)
+        .idempotency(idempotency.scope(scope))
         .build()?;
     let routes = Router::new().route("/charges", post(charge));
     let app = routes
         .with_state(app_pool)
         .layer(stack)
+        .route_layer(map_request(authenticate)) // outside, so that it checks duplicates too
         .layer(DrainBodyLayer::new()); // must stay the outermost layer
 
     let server = axum::serve(tokio::net::TcpListener::bind(address).await?, app);
     Shutdown::new(ShutdownConfig::default())? // on SIGTERM or Ctrl-C
-        .registry(&registry) // also waits for handlers whose clients have left
         .server("http", |stop| server.with_graceful_shutdown(stop))
         .worker("cleanup", |stop| stop.cancels(cleanup))
         .run()
         .await?;
     Ok(())
+}
+
+#[derive(Clone)]
+struct User(String);
+
+/// Replace this stand-in with your own check of the token.
+async fn authenticate(mut request: Request) -> Result<Request, StatusCode> {
+    let token = request.headers().get("authorization");
+    if token.is_none_or(|token| token != "Bearer acme-token") {
+        return Err(StatusCode::UNAUTHORIZED);
+    }
+    request.extensions_mut().insert(User("acme".into()));
+    Ok(request)
+}
+
+/// Each user gets separate keys.
+fn scope(request: &Request) -> Option<String> {
+    request.extensions().get().map(|User(id)| id.clone())
 }

@@ -208,7 +208,8 @@ impl Clients {
     }
 
     async fn send(&self, order: u32) -> reqwest::Result<String> {
-        let request = self.http.post(&self.url).header("idempotency-key", order);
+        let request = self.http.post(&self.url).bearer_auth("acme-token");
+        let request = request.header("idempotency-key", order);
         let response = request.body(order.to_string()).send().await?;
         let status = response.status().as_u16();
         let body = response.bytes().await?;

@@ -3,7 +3,6 @@ use std::fs::read_to_string;
 use axum::{Extension, Router, http::StatusCode, routing::post};
 use axum_login::tower_sessions::{Session, SessionManagerLayer};
 use axum_login::{AuthManagerLayerBuilder, AuthSession};
-use mainstay::stack::Registry;
 use tokio::time::sleep;
 
 use super::{app, remember};
@@ -52,7 +51,7 @@ fn guest() -> Client {
         .route("/logout", post(logout))
         .route("/items", post(items))
         .layer(auth_layer.clone());
-    Client::without_key(app(auth_layer, &Registry::new()).unwrap().merge(others))
+    Client::without_key(app(auth_layer).unwrap().merge(others))
 }
 
 async fn log_in(client: &Client, id: &'static str) -> Client {

@@ -1,9 +1,8 @@
 use axum::extract::{OriginalUri, Request};
 use axum::{Extension, Router, body::Body, routing::post};
-use http::{StatusCode, Uri};
+use http::StatusCode;
 use mainstay::http::route;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
-use mainstay::stack::Registry;
 use tokio::time::{sleep, timeout};
 use tower_http::timeout::TimeoutLayer;
 use tracing::subscriber::DefaultGuard;
@@ -34,22 +33,17 @@ async fn buy(app: &Router, path: &str, token: &str) -> u16 {
 }
 
 /// Adds the layer of "Routes without users" in `docs/idempotency.md`.
-fn for_guests(routes: Router, registry: &Registry) -> Router {
-    let path = |request: &Request| {
-        let OriginalUri(uri) = request.extensions().get()?;
-        Some(uri.path().to_owned())
-    };
+fn for_guests(routes: Router) -> Router {
     let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
     let guests = IdempotencyLayer::http("guests", IdempotencyConfig::at_most_once(), store);
-    let guests = guests.unwrap().scope(path);
-    registry.add("guests", [guests.handle().into()]);
+    let guests = guests.unwrap().scope(|_: &Request| Some("guests"));
     routes.route_layer(route(guests))
 }
 
 #[tokio::test(start_paused = true)]
 async fn replay_needs_a_token_and_a_new_token_runs() {
     let (log, _default) = log();
-    let app = app(&Registry::new()).unwrap();
+    let app = app().unwrap();
     for (token, status) in [("expired", 401), (TOKEN, 201), (TOKEN, 201), ("", 401)] {
         assert_eq!(buy(&app, "/orders", token).await, status, "{token}");
     }
@@ -59,32 +53,33 @@ async fn replay_needs_a_token_and_a_new_token_runs() {
 
 #[tokio::test(start_paused = true)]
 async fn upload_without_a_token_is_drained() {
-    let app = app(&Registry::new()).unwrap();
+    let app = app().unwrap();
     assert_eq!(status_of_drained_upload(&app, "/orders").await, 401);
 }
 
 #[tokio::test(start_paused = true)]
 async fn keyed_post_to_an_unknown_path_gets_404() {
-    let app = app(&Registry::new()).unwrap();
+    let app = app().unwrap();
     assert_eq!(buy(&app, "/typo", TOKEN).await, 404);
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_path_inside_nest_has_its_own_keys() {
+async fn key_of_another_path_inside_nest_is_rejected() {
     let (log, _default) = log();
-    let app = Router::new().nest("/orgs/{id}", app(&Registry::new()).unwrap());
-    for (org, orders) in [(1, 1), (2, 2), (1, 2)] {
-        assert_eq!(buy(&app, &format!("/orgs/{org}/orders"), TOKEN).await, 201);
-        assert_eq!(log.count(EFFECT), orders);
+    let app = Router::new().nest("/orgs/{id}", app().unwrap());
+    for (org, status) in [(1, 201), (2, 422), (1, 201)] {
+        assert_eq!(
+            buy(&app, &format!("/orgs/{org}/orders"), TOKEN).await,
+            status
+        );
+        assert_eq!(log.count(EFFECT), 1);
     }
 }
 
 #[test]
 fn each_user_has_its_own_scope() {
     let scope_of = |user: &str| {
-        let request = Request::builder()
-            .extension(OriginalUri(Uri::from_static("/orders")))
-            .extension(User(user.into()));
+        let request = Request::builder().extension(User(user.into()));
         scope(&request.body(Body::empty()).unwrap()).unwrap()
     };
     assert_ne!(scope_of("acme"), scope_of("other"));
@@ -139,7 +134,7 @@ async fn company_in_the_scope_ends_the_leak_and_runs_once_more() {
 async fn own_timeout_lets_a_keyed_handler_finish() {
     let (log, _default) = log();
     let limit = TimeoutLayer::with_status_code(StatusCode::REQUEST_TIMEOUT, ms(500));
-    let app = app(&Registry::new()).unwrap().layer(limit);
+    let app = app().unwrap().layer(limit);
     assert_eq!(buy(&app, "/orders", TOKEN).await, 408);
     sleep(ms(1000)).await;
     assert_eq!(buy(&app, "/orders", TOKEN).await, 201);
@@ -150,7 +145,7 @@ async fn own_timeout_lets_a_keyed_handler_finish() {
 async fn log_filter_shows_a_warning() {
     let (log, _default) = log();
     let routes = Router::new().route("/", post(async || StatusCode::UNAUTHORIZED));
-    buy(&for_guests(routes, &Registry::new()), "/", "").await;
+    buy(&for_guests(routes), "/", "").await;
     assert_eq!(log.count("stores a 401"), 1);
 }
 
@@ -160,11 +155,10 @@ async fn shutdown_waits_for_a_handler_whose_client_has_left() {
     _ = main;
     for path in ["/orders", "/public"] {
         let (log, _default) = log();
-        let registry = Registry::new();
-        let public = for_guests(Router::new().route("/public", post(order)), &registry);
-        let app = app(&registry).unwrap().merge(public);
+        let public = for_guests(Router::new().route("/public", post(order)));
+        let app = app().unwrap().merge(public);
         timeout(ms(100), buy(&app, path, TOKEN)).await.unwrap_err();
-        shut_down(&registry).await;
+        shut_down().await;
         assert_eq!(log.count(EFFECT), 1, "{path}");
     }
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use axum::{Router, body::Body, extract::Request, routing::any};
 use http::StatusCode;
 use mainstay::retry::{Nested, RetryConfig};
-use mainstay::stack::{Registry, Stack};
+use mainstay::stack::Stack;
 use tokio::time::sleep;
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
-use super::six_layers;
+use super::{User, six_layers};
 use crate::first_steps::shut_down;
 use crate::handlers::send;
 use crate::ms;
@@ -24,14 +24,15 @@ async fn run(method: &str, time: Duration) -> (u16, u32) {
         counter.fetch_add(1, SeqCst);
         StatusCode::BAD_GATEWAY
     };
-    let registry = Registry::new();
-    let app = six_layers(Router::new().route("/", any(fail)), &registry).unwrap();
-    let request = Request::builder().method(method);
+    let app = six_layers(Router::new().route("/", any(fail))).unwrap();
+    let request = Request::builder()
+        .method(method)
+        .extension(User("acme".into()));
     let request = request.header("idempotency-key", "order-1");
     let response = send(&app, request.body(Body::empty()).unwrap()).await;
     // A retry of the POST would get a replay.
     assert!(!response.headers().contains_key("idempotency-replayed"));
-    shut_down(&registry).await;
+    shut_down().await;
     (response.status().as_u16(), runs.load(SeqCst))
 }
 
@@ -62,8 +63,10 @@ async fn outgoing_attempts(method: &str, retry: RetryConfig) -> u32 {
         let response = prices.oneshot(Request::new(String::new())).await;
         response.unwrap().status()
     };
-    let app = six_layers(Router::new().route("/", any(handler)), &Registry::new()).unwrap();
-    let request = Request::builder().method(method);
+    let app = six_layers(Router::new().route("/", any(handler))).unwrap();
+    let request = Request::builder()
+        .method(method)
+        .extension(User("acme".into()));
     let request = request.header("idempotency-key", "order-1");
     send(&app, request.body(Body::empty()).unwrap()).await;
     attempts.load(SeqCst)

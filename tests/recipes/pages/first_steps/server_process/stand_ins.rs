@@ -1,0 +1,33 @@
+//! Gives the program a free port, all four writing methods, and a place in nested routers.
+
+pub(super) mod axum {
+    use ::axum::serve::Serve;
+    use ::tokio::net::TcpListener;
+
+    pub(crate) use ::axum::{BoxError, Router, extract, http, middleware};
+
+    pub(crate) mod routing {
+        pub(crate) use ::axum::routing::any as post;
+    }
+
+    pub(crate) fn serve(listener: TcpListener, app: Router) -> Serve<TcpListener, Router, Router> {
+        let orgs = Router::new().nest("/{id}", app.clone());
+        ::axum::serve(listener, app.nest("/orgs", orgs))
+    }
+}
+
+pub(super) mod tokio {
+    pub(crate) use ::tokio::{main, runtime, time};
+
+    pub(crate) mod net {
+        pub(crate) struct TcpListener;
+
+        impl TcpListener {
+            pub(crate) async fn bind(_address: &str) -> std::io::Result<::tokio::net::TcpListener> {
+                let listener = ::tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+                std::println!("listening on {}", listener.local_addr()?);
+                Ok(listener)
+            }
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Keyed handlers whose callers have left: a bulkhead limits them, and a shutdown waits for them.
+
+use std::future::pending;
+use std::io;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Path, Request};
+use axum::routing::any;
+use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
+use mainstay::http::{KeyHeader, RecordResponse, RequestContext, route};
+use mainstay::idempotency::{
+    By, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig, RunOnce, SingleTenant,
+};
+use mainstay::shutdown::{Shutdown, ShutdownConfig, ShutdownError};
+use mainstay::stack::{Registry, Stack};
+use tokio::time::{Instant, sleep, timeout};
+use tower::ServiceExt as _;
+
+use crate::request;
+use crate::support::{MS, SECOND};
+
+const CEILING: Duration = Duration::from_secs(300);
+const FOR_EVER: u32 = 1_000_000;
+
+type Keys =
+    IdempotencyLayer<KeyHeader, RecordResponse, MemoryStore, By<SingleTenant>, RequestContext>;
+
+fn store() -> MemoryStore {
+    MemoryStore::new(MemoryStoreConfig::default()).unwrap()
+}
+
+fn keys() -> Keys {
+    let keys = IdempotencyLayer::http("payments", IdempotencyConfig::at_most_once(), store());
+    keys.unwrap().single_tenant()
+}
+
+/// `/N` takes N seconds.
+fn routes(keys: Keys) -> Router {
+    let work = async |Path(seconds): Path<u32>| sleep(seconds * SECOND).await;
+    Router::new().route("/{seconds}", any(work).layer(route(keys)))
+}
+
+fn limited(routes: Router, config: impl Into<BulkheadConfig>) -> Router {
+    routes.layer(route(BulkheadLayer::http("shop", config).unwrap()))
+}
+
+/// Returns the status, or `None` if the caller has left after half a second.
+async fn pay(app: &Router, key: u32, seconds: u32) -> Option<u16> {
+    let request = Request::post(format!("/{seconds}")).header("idempotency-key", key);
+    let call = app.clone().oneshot(request.body(Body::empty()).unwrap());
+    let response = timeout(500 * MS, call).await.ok()?;
+    Some(response.unwrap().status().as_u16())
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_bulkhead_rejects_only_new_keys_and_keeps_them_free() {
+    for permits in [1, 2, 5] {
+        let app = limited(routes(keys()), permits);
+        assert_eq!(pay(&app, 100, 0).await, Some(200));
+        for key in 0..permits {
+            assert_eq!(pay(&app, key, 60).await, None);
+        }
+        assert_eq!(pay(&app, 101, 0).await, Some(503));
+        assert_eq!(pay(&app, 100, 0).await, Some(200), "a replay");
+        assert_eq!(crate::status(&app, request("/0", &[])).await, 200);
+        sleep(60 * SECOND).await;
+        assert_eq!(pay(&app, 101, 0).await, Some(200));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hung_handler_stops_counting_at_its_ceiling() {
+    let app = limited(routes(keys()), 1);
+    assert_eq!(pay(&app, 0, FOR_EVER).await, None);
+    sleep(CEILING.saturating_sub(SECOND)).await;
+    assert_eq!(pay(&app, 1, 0).await, Some(503));
+    sleep(SECOND).await;
+    assert_eq!(pay(&app, 1, 0).await, Some(200));
+}
+
+#[tokio::test(start_paused = true)]
+async fn handlers_count_only_against_their_own_bulkhead() {
+    let routes = routes(keys());
+    assert_eq!(pay(&limited(routes.clone(), 1), 0, FOR_EVER).await, None);
+    // A new bulkhead may get the address of the dropped one.
+    for key in 1..10 {
+        assert_eq!(pay(&limited(routes.clone(), 1), key, 0).await, Some(200));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn bulkhead_that_rejects_nothing_limits_no_handler() {
+    let one = || BulkheadConfig::from(1);
+    for config in [one().trial(true), one().enabled(false)] {
+        let app = limited(routes(keys()), config);
+        assert_eq!(pay(&app, 0, FOR_EVER).await, None);
+        assert_eq!(pay(&app, 1, 0).await, Some(200));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn functions_that_a_handler_leaves_running_are_not_limited() {
+    let mails = RunOnce::new("mails", IdempotencyConfig::at_most_once(), store()).unwrap();
+    let order = async move |Path(id): Path<String>| {
+        let mail = mails.run(id, pending::<io::Result<()>>);
+        timeout(MS, mail).await.expect_err("the mail has started");
+    };
+    let app = limited(Router::new().route("/{id}", any(order)), 1);
+    for id in ["/1", "/2", "/3"] {
+        assert_eq!(crate::status(&app, request(id, &[])).await, 200);
+    }
+}
+
+/// Returns the result of a shutdown, and its duration in seconds.
+async fn shut_down(registry: &Registry) -> (Result<(), ShutdownError>, u64) {
+    let start = Instant::now();
+    let shutdown = Shutdown::on(async {}, ShutdownConfig::default()).unwrap();
+    let result = shutdown.registry(registry).run().await;
+    (result, start.elapsed().as_secs())
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_waits_for_a_layer_that_no_registry_lists() {
+    assert_eq!(pay(&routes(keys()), 0, 4).await, None);
+    let (result, seconds) = shut_down(&Registry::new()).await;
+    assert_eq!((result.is_ok(), seconds), (true, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_names_the_layer_whose_handlers_it_has_cut() {
+    let app = routes(keys());
+    for key in 0..2 {
+        assert_eq!(pay(&app, key, 40).await, None);
+    }
+    let (result, seconds) = shut_down(&Registry::new()).await;
+    let error = result.unwrap_err();
+    assert_eq!(error.cut_handlers(), [("payments".into(), 2)]);
+    assert_eq!(seconds, 25);
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_does_not_wait_for_a_handler_past_its_ceiling() {
+    let (registry, keys) = (Registry::new(), keys());
+    let stack = Stack::server("shop").part(keys.handle());
+    let app = routes(keys).layer(stack.registry(&registry).build().unwrap());
+    assert_eq!(pay(&app, 0, FOR_EVER).await, None);
+    sleep(CEILING).await;
+    for registry in [Registry::new(), registry] {
+        let (result, seconds) = shut_down(&registry).await;
+        assert_eq!((result.is_ok(), seconds), (true, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_ends_beside_a_caller_that_it_does_not_stop() {
+    let app = routes(keys());
+    tokio::spawn(async move {
+        for key in 0.. {
+            pay(&app, key, 2).await;
+        }
+    });
+    sleep(5 * SECOND).await;
+    let (result, seconds) = shut_down(&Registry::new()).await;
+    assert!(result.is_ok() && seconds <= 2, "{result:?}, {seconds} s");
+}
+
+#[test]
+fn shutdown_on_ignores_the_handlers_of_other_runtimes() {
+    let runtime = || {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.enable_time().start_paused(true).build().unwrap()
+    };
+    let other = runtime();
+    assert_eq!(other.block_on(pay(&routes(keys()), 0, 60)), None);
+    let (result, seconds) = runtime().block_on(shut_down(&Registry::new()));
+    assert_eq!((result.is_ok(), seconds), (true, 0));
+}
