@@ -11,6 +11,7 @@ impl Counter {
         false
     }
 
+    #[expect(clippy::unused_self, reason = "the shape of metrics::Counter")]
     pub(crate) fn increment(&self, _by: u64) {}
 }
 
