@@ -107,7 +107,7 @@ pub(crate) fn mainstay_stack_client(inner: impl Inner) -> impl Case {
     over(super::layer(stack, under(inner)), traced)
 }
 
-/// The deadline and the timeout each have a timer.
+/// The default server, which removes the deadline of its caller.
 pub(crate) fn mainstay_stack_server(inner: impl Inner) -> impl Case {
     let stack = Stack::server("bench").build();
     over(super::layer(stack, under(inner)), timed)

@@ -11,6 +11,11 @@ use http::Response;
 use http_body::{Frame, SizeHint};
 use tonic::Status;
 use tonic::body::Body;
+use tower::BoxError;
+
+#[cfg(feature = "bulkhead")]
+use crate::http::HeldBody;
+use crate::http::ReadBody;
 
 use super::Code;
 use super::late_status::LateStatus;
@@ -18,26 +23,68 @@ use super::late_status::LateStatus;
 /// Shows a cancelled request stream to its handler as an error. tonic shows it as a clean end, so
 /// the handler would take a part of an upload for the whole.
 pub(super) fn fail_if_cancelled(request_body: &mut dyn Any) {
-    wrap(request_body, || Watch::Cancellation);
+    if let Some(body) = request_body.downcast_mut::<Body>() {
+        body.watch(Watch::Cancellation);
+    } else if let Some(body) = request_body.downcast_mut::<AxumBody>() {
+        body.watch(Watch::Cancellation);
+    }
 }
 
 /// Lets the body report its status to the response's listeners, unless an inner layer does that.
 pub(super) fn report_status<B: 'static>(response: &mut Response<B>) {
-    if LateStatus::is_missing(response) {
-        let status = LateStatus::share(response);
-        wrap(response.body_mut(), || Watch::Status(status));
+    if !LateStatus::is_missing(response) {
+        return;
+    }
+    let watch = Watch::Status(LateStatus::share(response));
+    // The idempotency layer makes a `ReadBody` of the handler's body.
+    let kinds = [
+        find::<Body>,
+        find::<AxumBody>,
+        find::<ReadBody<Body>>,
+        find::<ReadBody<AxumBody>>,
+    ];
+    for find in kinds {
+        if let Some(body) = find(response.body_mut()) {
+            return body.watch(watch);
+        }
     }
 }
 
-fn wrap(body: &mut dyn Any, watch: impl FnOnce() -> Watch) {
-    let watched = |inner| Watched {
-        inner,
-        watch: watch(),
-    };
-    if let Some(body) = body.downcast_mut::<Body>() {
-        *body = Body::new(watched(mem::take(body)));
-    } else if let Some(body) = body.downcast_mut::<AxumBody>() {
-        *body = AxumBody::new(watched(Body::new(mem::take(body))));
+/// Returns `body` if it is a `B`, or the `B` inside the body of a bulkhead.
+fn find<B: Watchable + 'static>(body: &mut dyn Any) -> Option<&mut dyn Watchable> {
+    #[cfg(feature = "bulkhead")]
+    if body.is::<HeldBody<B>>() {
+        return Some(body.downcast_mut::<HeldBody<B>>()?.inner_mut());
+    }
+    Some(body.downcast_mut::<B>()?)
+}
+
+/// A body type that can hold a [`Watched`] body.
+trait Watchable {
+    fn watch(&mut self, watch: Watch);
+}
+
+impl Watchable for Body {
+    fn watch(&mut self, watch: Watch) {
+        *self = Self::new(Watched::take(self, watch));
+    }
+}
+
+impl Watchable for AxumBody {
+    fn watch(&mut self, watch: Watch) {
+        *self = Self::new(Watched::take(self, watch));
+    }
+}
+
+impl Watchable for ReadBody<Body> {
+    fn watch(&mut self, watch: Watch) {
+        *self = Self::new(Body::new(Watched::take(self, watch)));
+    }
+}
+
+impl Watchable for ReadBody<AxumBody> {
+    fn watch(&mut self, watch: Watch) {
+        *self = Self::new(AxumBody::new(Watched::take(self, watch)));
     }
 }
 
@@ -49,6 +96,16 @@ struct Watched {
 enum Watch {
     Cancellation,
     Status(LateStatus),
+}
+
+impl Watched {
+    fn take<B>(body: &mut B, watch: Watch) -> Self
+    where
+        B: http_body::Body<Data = Bytes, Error: Into<BoxError>> + Default + Send + 'static,
+    {
+        let inner = Body::new(mem::take(body));
+        Self { inner, watch }
+    }
 }
 
 impl http_body::Body for Watched {

@@ -7,6 +7,7 @@ use futures::future::join_all;
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 use mainstay::grpc::{self, IdempotentMethods};
+use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::quota::QuotaLayer;
 use mainstay::rate::{Rate, RateLayer};
 use mainstay::stack::Stack;
@@ -108,6 +109,17 @@ async fn grpc_server_counts_alike_with_any_layers() {
             server().map_respond(|_| grpc::RespondLayer::new()),
         ]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn keyed_grpc_server_without_deadline_counts_trailers() {
+    let server = || {
+        let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
+        let once = IdempotencyLayer::grpc("shop", IdempotencyConfig::at_most_once(), store);
+        let server = Stack::grpc_server("shop").without_deadline();
+        server.idempotency(once.unwrap().single_tenant())
+    };
+    assert_counted!(Body, true, [server(), server().without_bulkhead()]);
 }
 
 #[tokio::test(start_paused = true)]

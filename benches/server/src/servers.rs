@@ -30,7 +30,8 @@ macro_rules! behind {
 }
 
 pub fn stacks() -> Vec<(&'static str, Router)> {
-    let stack = Stack::server("api").deadline(LIMIT).build().expect("valid");
+    let stack = Stack::server("api").read_deadline().deadline(LIMIT);
+    let stack = stack.build().expect("valid");
     let bulkhead = BulkheadLayer::http("api", BulkheadConfig::default()).expect("valid");
     let timeout = TimeoutLayer::http("api", LIMIT).expect("valid");
     vec![
@@ -71,6 +72,7 @@ pub fn layers() -> Vec<(&'static str, Router)> {
     let client = |request: &Request| request.headers().get(HOST).map(RateKey::of);
     let timeout = TimeoutLayer::http("api", LIMIT).expect("valid");
     let fewer = Stack::server("api")
+        .read_deadline()
         .deadline(LIMIT)
         .map_trace(|trace| trace.attach(false))
         .map_bulkhead(|bulkhead| bulkhead.attach(false))

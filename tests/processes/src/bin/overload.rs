@@ -108,7 +108,8 @@ impl Server {
             let start = Instant::now();
             while start.elapsed() < WORK {}
         };
-        let stack = Stack::server("api").bulkhead(config).build()?;
+        let stack = Stack::server("api").read_deadline();
+        let stack = stack.bulkhead(config).build()?;
         let app = Router::new().route("/", get(compute)).layer(stack);
         let runtime = Builder::new_multi_thread()
             .worker_threads(workers)
