@@ -85,7 +85,7 @@ fn request_without_a_key_passes_unless_required() {
 #[test]
 fn other_methods_are_forwarded_despite_their_headers() {
     let rule = KeyHeader::new().required();
-    for method in [Method::GET, Method::HEAD, Method::PUT, Method::DELETE] {
+    for method in [Method::GET, Method::HEAD, Method::OPTIONS] {
         let several: [&[&[u8]]; 3] = [&[], &[b"k"], &[b"\"", b"k"]];
         for keys in several {
             let request = with(method.clone(), "/", keys);

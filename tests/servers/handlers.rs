@@ -45,7 +45,11 @@ async fn forwarded_body_ends_only_at_a_body_deadline() {
             let response = client.oneshot(http::Request::default()).await;
             response.unwrap().map(Body::new)
         };
-        let server = Stack::server("api").deadline(2 * SECOND).build().unwrap();
+        let server = Stack::server("api")
+            .read_deadline()
+            .deadline(2 * SECOND)
+            .build()
+            .unwrap();
         let app = Router::new().route("/", get(forward)).layer(server);
         let Ok(response) = app.oneshot(request("/", headers)).await;
         let frames = response.into_body().into_data_stream();

@@ -30,7 +30,10 @@ fn listed(config: BulkheadConfig, registry: &Registry) -> Router {
         })
     };
     let trusting = DeadlineServerConfig::default().trust_priority(true);
-    let stack = Stack::server("api").deadline(trusting).bulkhead(config);
+    let stack = Stack::server("api")
+        .read_deadline()
+        .deadline(trusting)
+        .bulkhead(config);
     Router::new()
         .route("/", compute(20 * MS))
         .route("/stall", compute(20 * SECOND))

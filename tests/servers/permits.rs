@@ -38,7 +38,11 @@ fn app(config: BulkheadConfig) -> (Router, BulkheadHandle) {
             "/upgrade",
             get(async |request: Request| drop(work(request))),
         );
-    let stack = Stack::server("api").bulkhead(config).build().unwrap();
+    let stack = Stack::server("api")
+        .read_deadline()
+        .bulkhead(config)
+        .build()
+        .unwrap();
     let handle = bulkhead(stack.handle());
     (routes.layer(stack), handle)
 }
@@ -89,7 +93,7 @@ async fn download(_: Request) -> Result<http::Response<Body>, Infallible> {
 
 #[tokio::test(start_paused = true)]
 async fn unread_body_releases_its_permit_at_the_deadline() {
-    let stack = Stack::server("files").deadline(SECOND);
+    let stack = Stack::server("files").read_deadline().deadline(SECOND);
     let stack = stack.map_bulkhead(|layer| layer.hold(UntilBodyEnd).attach(false));
     let stack = stack.build().unwrap();
     let (handle, files) = (

@@ -31,7 +31,7 @@ fn textbook() -> BreakerConfig {
 /// Returns a route that sends its deadline to a healthy service, which takes 300 ms.
 fn gateway(breaker: BreakerConfig, forwards_headers: bool) -> Router {
     let quotes = Router::new().route("/", get(|| sleep(300 * MS)));
-    let quotes = quotes.layer(Stack::server("quotes").build().unwrap());
+    let quotes = quotes.layer(Stack::server("quotes").read_deadline().build().unwrap());
     // As over a socket, the two services share no task and no extensions.
     let network = service_fn(move |mut request: Request<String>| {
         request.extensions_mut().clear();
@@ -69,7 +69,8 @@ async fn status_after_five_impatient_callers(app: &Router) -> u16 {
 #[tokio::test(start_paused = true)]
 async fn five_short_deadlines_open_only_a_textbook_circuit() {
     for (breaker, expected) in [(textbook(), 503), (BreakerConfig::default(), 200)] {
-        let app = gateway(breaker, false).layer(Stack::server("edge").build().unwrap());
+        let app =
+            gateway(breaker, false).layer(Stack::server("edge").read_deadline().build().unwrap());
         assert_eq!(status_after_five_impatient_callers(&app).await, expected);
     }
 }

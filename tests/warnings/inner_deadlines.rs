@@ -27,11 +27,17 @@ fn routes() -> Router {
 }
 
 fn billing() -> Router {
-    routes().layer(Stack::server("billing").build().unwrap())
+    routes().layer(Stack::server("billing").read_deadline().build().unwrap())
 }
 
 fn shop(inner: Router) -> Router {
-    inner.layer(Stack::server("shop").idempotency(once()).build().unwrap())
+    inner.layer(
+        Stack::server("shop")
+            .read_deadline()
+            .idempotency(once())
+            .build()
+            .unwrap(),
+    )
 }
 
 fn timed(request: Builder) -> Builder {
@@ -84,7 +90,9 @@ async fn inner_stack_without_a_deadline_is_silent() {
     let removed = Stack::server("billing")
         .without_deadline()
         .without_timeout();
-    let off = Stack::server("billing").deadline(DeadlineServerConfig::default().enabled(false));
+    let off = Stack::server("billing")
+        .read_deadline()
+        .deadline(DeadlineServerConfig::default().enabled(false));
     for inner in [
         routes(),
         routes().layer(removed.build().unwrap()),

@@ -30,7 +30,7 @@ fn keys_for_each_path() -> Keys {
     })
 }
 
-/// Compares requests as in the section "Nested routers" of `KeyHeader`.
+/// Compares requests by their whole path, as an existing service may do.
 fn by_original_uri(request: &Parts, body: &[u8]) -> Fingerprint {
     let original = request.extensions.get::<OriginalUri>();
     let uri = original.map_or(&request.uri, |original| &original.0);
@@ -68,9 +68,9 @@ async fn authenticate(request: Request) -> Result<Request, StatusCode> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn scope_without_the_path_replays_for_another_prefix() {
+async fn layer_inside_nest_rejects_the_key_for_another_prefix() {
     let client = second_organisation(nested(keys())).await;
-    assert_eq!(client.send().await.status, Replay(200));
+    assert_eq!(client.send().await.status, Fresh(422));
 }
 
 #[tokio::test(start_paused = true)]
@@ -102,8 +102,8 @@ async fn comparing_paths_rejects_a_new_multipart_boundary() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn scope_with_the_whole_path_accepts_a_new_multipart_boundary() {
-    let app = nested(keys_for_each_path());
+async fn layer_inside_nest_accepts_a_new_multipart_boundary() {
+    let app = nested(keys());
     assert_eq!(form(&app, "first").send().await.status, Fresh(200));
     assert_eq!(form(&app, "second").send().await.status, Replay(200));
 }

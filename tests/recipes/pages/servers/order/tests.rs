@@ -17,11 +17,13 @@ async fn responses_and_rejections_are_compressed() {
 #[tokio::test(start_paused = true)]
 async fn health_check_is_outside_the_stack() {
     let app = app(routes()).unwrap();
-    for (path, status) in [("/ok", 504), ("/health", 200)] {
-        let mut expired = request(path);
-        let headers = expired.headers_mut();
-        headers.insert("x-request-timeout-ms", 0.into());
-        assert_eq!(send(&app, expired).await.status(), status);
+    let hanging = (0..1000).map(|_| Box::pin(send(&app, request("/hang"))));
+    let mut hanging: Vec<_> = hanging.collect();
+    for call in &mut hanging {
+        assert!(futures::poll!(call).is_pending());
+    }
+    for (path, status) in [("/ok", 503), ("/health", 200)] {
+        assert_eq!(send(&app, request(path)).await.status(), status);
     }
 }
 
