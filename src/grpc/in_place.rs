@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::mem;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum_core::body::Body as AxumBody;
@@ -119,7 +120,10 @@ impl http_body::Body for Watched {
         let mut item = ready!(Pin::new(&mut self.inner).poll_frame(cx));
         match (&mut self.watch, &mut item) {
             (Watch::Cancellation, Some(Err(status))) if status.code() == tonic::Code::Cancelled => {
-                *status = Status::aborted("the caller cancelled before its request ended");
+                let aborted = Status::aborted("the caller cancelled before its request ended");
+                // hyper finds the reason of the reset there, if a gateway forwards this body.
+                let cancelled = mem::replace(status, aborted);
+                status.set_source(Arc::new(cancelled));
             }
             (Watch::Cancellation, _) => {}
             (Watch::Status(status), item) => status.read(item.as_ref(), |_| Code::Unknown),

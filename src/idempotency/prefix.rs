@@ -10,12 +10,10 @@ use super::{Fingerprint, Hasher};
 pub struct HiddenPrefix(pub(crate) u128);
 
 impl HiddenPrefix {
-    pub(crate) const EMPTY: Self = Self(0);
-
     /// Hashes `prefix`. The result must never change, because records contain it.
     pub(crate) fn of(prefix: &str) -> Self {
         if prefix.is_empty() {
-            return Self::EMPTY;
+            return Self(0);
         }
         let hash = Fingerprint::hashed(Hasher::new("prefix").part(prefix.as_bytes()));
         let half = hash.as_bytes().first_chunk().copied().unwrap_or_default();

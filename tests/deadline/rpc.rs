@@ -45,6 +45,7 @@ async fn expired_call_ends_with_a_grpc_status() {
         ("List", "250m", true, 250 * MS),
     ] {
         let request = Request::post(format!("http://api/shop.Stock/{method}"))
+            .header("content-type", "application/grpc")
             .header("x-request-timeout-ms", "0") // not a field of gRPC
             .header("grpc-timeout", left);
         let started = Instant::now();

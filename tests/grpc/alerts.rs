@@ -69,7 +69,7 @@ where
 /// Checks each builder, after giving it a timeout of 2 s.
 macro_rules! assert_counted {
     ($body:ty, $is_grpc:expr, [$($builder:expr),* $(,)?]) => {$(
-        let metrics = Metrics::of("stack", "shop");
+        let metrics = Metrics::of_stack("shop");
         let stack = metrics.record(|| $builder.timeout(2 * SECOND).build().unwrap());
         let service = stack.service(service_fn(handle));
         let name = stringify!($builder);
@@ -152,7 +152,7 @@ async fn grpc_client_counts_alike_with_any_layers() {
 
 #[tokio::test(start_paused = true)]
 async fn limits_count_their_rejections_for_the_stack() {
-    let metrics = Metrics::of("stack", "shop");
+    let metrics = Metrics::of_stack("shop");
     let stack = metrics.record(|| Stack::server("shop").bulkhead(1).build().unwrap());
     let server = stack.service(service_fn(handle));
     let call = |path| timeout(SECOND, server.clone().oneshot(request::<Body>(path, false)));
@@ -176,7 +176,7 @@ async fn limits_count_their_rejections_for_the_stack() {
 
 #[tokio::test(start_paused = true)]
 async fn open_stream_is_counted_only_when_it_ends() {
-    let metrics = Metrics::of("stack", "shop");
+    let metrics = Metrics::of_stack("shop");
     let stack = metrics.record(|| Stack::grpc_server("shop").build().unwrap());
     let server = stack.service(service_fn(handle));
     let response = server.oneshot(request::<Body>("/stream_fails", true)).await;

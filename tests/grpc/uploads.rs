@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Response, Status, Streaming, body::Body};
-use tower::{Layer as _, service_fn};
+use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use crate::connection::connection;
 use crate::support::{MS, SECOND};
@@ -26,6 +26,8 @@ struct Storage {
     time_per_piece: Duration,
     /// The number of pieces in each saved upload.
     saved: watch::Sender<Vec<u32>>,
+    /// The code of each error in a request stream.
+    errors: watch::Sender<Vec<Code>>,
 }
 
 impl Storage {
@@ -33,7 +35,8 @@ impl Storage {
         let mut messages = request.into_inner();
         let mut pieces = 0;
         loop {
-            match messages.message().await? {
+            let record = |error: &Status| self.errors.send_modify(|all| all.push(error.code()));
+            match messages.message().await.inspect_err(record)? {
                 Some(message) if message != END => pieces += 1,
                 None if self.needs_end => return Err(Status::aborted("incomplete")),
                 _ => break,
@@ -110,6 +113,23 @@ async fn cut_upload_is_saved_only_without_a_stack_and_an_end() {
         assert_eq!(upload(uploads, 600 * MS).await, Code::Ok);
         assert_eq!(*storage.saved.borrow(), saved);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cut_upload_is_aborted_behind_a_gateway_too() {
+    let storage = Storage {
+        has_stack: true,
+        ..Storage::default()
+    };
+    let backend = storage.serve();
+    let forward = service_fn(move |request| backend.clone().oneshot(request));
+    let (channel, incoming) = connection();
+    let gateway = Server::builder().layer(Stack::grpc_server("gateway").build().unwrap());
+    tokio::spawn(gateway.serve_with_incoming(forward, incoming));
+
+    let impatient = client(&channel, 2 * SECOND, None);
+    assert_eq!(upload(impatient, 600 * MS).await, Code::DeadlineExceeded);
+    assert_eq!(*storage.errors.borrow(), [Code::Aborted]);
 }
 
 #[tokio::test(start_paused = true)]

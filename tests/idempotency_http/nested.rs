@@ -81,15 +81,18 @@ async fn aliases_share_keys_without_the_original_uri() {
     });
     let routes = Router::new().route("/pay", post(async || "paid"));
     let keys = keys(IdempotencyConfig::at_most_once());
-    let app = mounted(routes.layer(route(keys)).layer(forget));
-    assert_eq!(send(&app, "POST", "/v2/pay").await, (200, false));
-    assert_eq!(send(&app, "POST", "/pay").await, (200, true));
+    let routes = routes.layer(route(keys));
+    let (before, after) = (mounted(routes.clone()), mounted(routes.layer(forget)));
+    assert_eq!(send(&before, "POST", "/v2/pay").await, (200, false));
+    for path in ["/v2/pay", "/pay"] {
+        assert_eq!(send(&after, "POST", path).await, (200, true));
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn prefix_does_not_count_against_record_max() {
-    // A record without headers has 10 bytes besides its body.
-    for (record_max, duplicate) in [(110, (200, true)), (109, (409, false))] {
+    // A record without headers or trailers has 9 bytes besides its body.
+    for (record_max, duplicate) in [(109, (200, true)), (108, (409, false))] {
         let capture = RecordResponse::default().record_max(record_max);
         let keys = keys(IdempotencyConfig::at_most_once()).capture(capture);
         let routes = Router::new().route("/pay", post(async || Body::from(vec![0; 100])));

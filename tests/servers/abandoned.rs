@@ -91,6 +91,21 @@ async fn handlers_count_only_against_their_own_bulkhead() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn slow_route_with_its_own_bulkhead_spares_the_others() {
+    for permits in [1, 2] {
+        let keys = keys();
+        let hangs = any(pending::<()>).layer(route(keys.clone()));
+        let slow = limited(Router::new().route("/7", hangs), permits);
+        let app = limited(routes(keys).merge(slow), 2);
+        for key in 0..permits {
+            assert_eq!(pay(&app, key, 7).await, None);
+        }
+        assert_eq!(pay(&app, 100, 7).await, Some(503));
+        assert_eq!(pay(&app, 100, 0).await, Some(200));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn bulkhead_that_rejects_nothing_limits_no_handler() {
     let one = || BulkheadConfig::from(1);
     for config in [one().trial(true), one().enabled(false)] {

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::Request;
+use axum::middleware::map_request;
 use axum::routing::{get, post};
 use futures::{StreamExt as _, stream};
 use http::{HeaderMap, StatusCode};
+use http_body_util::Limited;
 use mainstay::deadline::{DeadlineServerConfig, Format};
 use mainstay::http::{DrainBodyLayer, route};
 use mainstay::stack::{Registry, Stack};
@@ -68,6 +70,28 @@ async fn outermost_limit_of_drains_decides() {
         assert_eq!(chunks_read(by_stack).await, read);
         assert_eq!(chunks_read(layer.layer(inner.clone())).await, read);
         assert_eq!(chunks_read(inner.layer(layer)).await, read);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn outer_limit_of_the_body_still_gives_413() {
+    let limit = map_request(async |request: Request| {
+        request.map(|body| Body::new(Limited::new(body, 1000)))
+    });
+    let routes = || Router::new().route("/", post(async |_: Bytes| ()));
+    let stack = || Stack::server("shop").build().unwrap();
+    for app in [
+        routes().layer(stack()),
+        routes().layer(stack()).layer(stack()),
+        routes().layer(Stack::grpc_server("shop").build().unwrap()),
+        routes().layer(route(TimeoutLayer::http("shop", SECOND).unwrap())),
+    ] {
+        let chunks = stream::iter([Ok::<_, Infallible>(vec![0_u8; 1001])]);
+        let upload = Request::post("/").body(Body::from_stream(chunks));
+        assert_eq!(
+            status(&app.layer(limit.clone()), upload.unwrap()).await,
+            413
+        );
     }
 }
 

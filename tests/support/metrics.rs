@@ -77,6 +77,11 @@ impl Metrics {
         }))
     }
 
+    /// Creates a recorder for the series `layer="stack"`. It ignores those of the stack's layers.
+    pub fn of_stack(name: &'static str) -> Self {
+        Self::of("stack", name)
+    }
+
     /// Runs `make` with this recorder. A layer keeps the recorder with which it was made.
     pub fn record<T>(&self, make: impl FnOnce() -> T) -> T {
         metrics::with_local_recorder(&*self.0, make)
@@ -181,6 +186,10 @@ impl Recorded {
         }
         for (key, samples) in self.series.get_histogram_handles() {
             values.push((key, Value::Samples(samples.data())));
+        }
+        let [layer, _] = &self.labels;
+        if layer.value() == "stack" {
+            values.retain(|(key, _)| key.labels().next() == Some(layer));
         }
         values
     }

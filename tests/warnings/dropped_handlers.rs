@@ -19,7 +19,6 @@ const TEXTS: &[&str] = &[
     "was stopped before its end",
     "name=keys",
     "through `Shutdown`",
-    "`.part(layer.handle())`",
 ];
 
 fn runtime() -> Runtime {
@@ -76,13 +75,13 @@ fn panic_of_main_warns_once() {
 }
 
 #[test]
-fn shutdown_without_the_layer_warns_once() {
+fn shutdown_without_the_layer_is_silent() {
     let events = log_of("/", async |_| {
         let registry = Registry::new();
         let _stack = Stack::server("shop").registry(&registry).build().unwrap();
         shut_down(&registry).await;
     });
-    assert_warned(&events, TEXTS);
+    assert_silent(&events);
 }
 
 #[test]
