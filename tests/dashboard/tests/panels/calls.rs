@@ -259,7 +259,10 @@ async fn each_server_shows_its_failures_whichever_layers_it_has() -> TestResult 
     let limited = Stack::server("limited").without_deadline().rate(limit);
     let bare = Stack::server("bare").without_deadline().without_bulkhead();
     let servers = [
-        ("default", routes.clone().layer(Stack::server("default").build()?)),
+        (
+            "default",
+            routes.clone().layer(Stack::server("default").build()?),
+        ),
         ("limited", routes.clone().layer(limited.build()?)),
         ("bare", routes.layer(bare.without_timeout().build()?)),
     ];
