@@ -104,3 +104,36 @@ async fn store_down_run_still_uses_the_keys() {
     };
     assert_eq!(timeout(MINUTE, replayed).await, Ok(1));
 }
+
+#[tokio::test]
+async fn rejected_key_leaves_no_claim_once_the_policy_is_known() {
+    let redis = redis(&EVICTS).await;
+    let connection = connect(redis.server.address()).await;
+    let strict = store(&connection);
+    while strict.claim(&claim(1, 1)).await.is_ok() {}
+    strict.claim(&claim(2, 1)).await.unwrap_err();
+
+    let allowed = RedisStore::new(connection, RedisConfig::default().allow_eviction());
+    let claimed = allowed.claim(&claim(2, 2)).await.unwrap();
+    assert_eq!(claimed, Claimed::Acquired { attempt: 1 });
+}
+
+#[tokio::test]
+async fn store_down_run_holds_the_key_of_a_running_request() {
+    let redis = redis(&EVICTS).await;
+    let store = store(&connect(redis.server.address()).await);
+    while store.claim(&claim(1, 1)).await.is_ok() {}
+    let config = IdempotencyConfig::default().store_down(StoreDown::Run);
+    let once = RunOnce::new("payments", config, store).unwrap();
+
+    let duplicate = once.clone();
+    let charges = Charges::default();
+    let count = Arc::clone(&charges.0);
+    let pay_twice = move || async move {
+        // A task of its own, as the duplicate request of a client has.
+        let second = tokio::spawn(async move { charges.pay(&duplicate, "a").await });
+        Ok::<_, ()>(second.await.unwrap())
+    };
+    assert_eq!(once.run("a", pay_twice).await.ok(), Some(None));
+    assert_eq!(count.load(Relaxed), 0);
+}
