@@ -1,6 +1,5 @@
 use mainstay::Outcome;
 use mainstay::coordination::LeaderElection;
-use mainstay::hedge::HedgeConfig;
 use mainstay::http::ByStatus;
 use mainstay::shutdown::Shutdown;
 use mainstay::stack::{ClientStack, Stack};
@@ -27,10 +26,10 @@ fn statuses_and_classifier() {
     stack.retry_statuses([503]);
 }
 
-fn optional_hedge(hedge: Option<HedgeConfig>) {
+fn optional_trace(is_traced: bool) {
     let mut stack = Stack::client("api");
-    if let Some(hedge) = hedge {
-        stack = stack.hedge(hedge);
+    if is_traced {
+        stack = stack.trace();
     }
 }
 
