@@ -91,9 +91,9 @@
 //! value of its caller.
 //!
 //! The body of a request must be empty, and of a known type: `Bytes`, `String`, `Vec<u8>`, `&str`,
-//! `Full<Bytes>`, or that of reqwest, hyper or axum. A `BoxBody` or `UnsyncBoxBody` of `Bytes` counts
-//! if its error is `Infallible`, `BoxError`, `io::Error` or hyper's. Any other type with a size
-//! above zero bypasses the cache, also with a scope.
+//! `Full<Bytes>`, or that of reqwest, hyper or axum. A `BoxBody` or `UnsyncBoxBody` of `Bytes`
+//! counts if its error is `Infallible`, `BoxError`, `io::Error` or hyper's. Any other type with a
+//! size above zero bypasses the cache, also with a scope.
 //!
 //! `send_with` bypasses a cache without a scope, because it cannot tell two clients apart. A client
 //! with a cookie store bypasses every cache.

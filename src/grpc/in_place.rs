@@ -53,11 +53,20 @@ pub(super) fn report_status<B: 'static>(response: &mut Response<B>) {
 
 /// Returns `body` if it is a `B`, or the `B` inside the body of a bulkhead.
 fn find<B: Watchable + 'static>(body: &mut dyn Any) -> Option<&mut dyn Watchable> {
-    #[cfg(feature = "bulkhead")]
-    if body.is::<HeldBody<B>>() {
-        return Some(body.downcast_mut::<HeldBody<B>>()?.inner_mut());
+    if body.is::<B>() {
+        return Some(body.downcast_mut::<B>()?);
     }
-    Some(body.downcast_mut::<B>()?)
+    find_held::<B>(body)
+}
+
+#[cfg(feature = "bulkhead")]
+fn find_held<B: Watchable + 'static>(body: &mut dyn Any) -> Option<&mut dyn Watchable> {
+    Some(body.downcast_mut::<HeldBody<B>>()?.inner_mut())
+}
+
+#[cfg(not(feature = "bulkhead"))]
+const fn find_held<B>(_: &mut dyn Any) -> Option<&mut dyn Watchable> {
+    None
 }
 
 /// A body type that can hold a [`Watched`] body.

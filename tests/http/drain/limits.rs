@@ -220,6 +220,8 @@ fn only_a_long_http_1_body_costs_an_allocation() {
     ] {
         let (_client, mut request) = upload(length);
         *request.version_mut() = version;
+        // The layer's mark would otherwise create the map of extensions.
+        request.extensions_mut().insert(());
         let mut response = None;
         let counted = allocation_counter::measure(|| {
             response = service.call(request).now_or_never();

@@ -165,6 +165,8 @@ fn table() -> Vec<Row> {
             [.fallback(fallback::value(fallback::grpc_response("spare"))); fallback_off()] == []
         }
         server(Http, Body) {
+            [.drain_concurrency(512)] == []
+            [.read_deadline().read_deadline()] == [.read_deadline()]
             [.timeout(TimeoutConfig::default())] == []
             [.bulkhead(BulkheadConfig::default())] == []
             [.bulkhead(1000)] == []
@@ -182,6 +184,7 @@ fn table() -> Vec<Row> {
                 == []
         }
         grpc_server(Grpc, Body) {
+            [.read_deadline()] == []
             [.timeout(TimeoutConfig::default())] == []
             [.bulkhead(BulkheadConfig::default())] == []
             [.deadline(DeadlineServerConfig::default())] == []
