@@ -58,7 +58,7 @@ fn deep_file_names_its_place_and_changes_nothing() {
     let registry = Registry::new();
     let stack = Stack::client("payments").registry(&registry).build();
     let stack = stack.unwrap();
-    let settings = || Vec::from_iter(stack.handle().parts().iter().map(Part::config));
+    let settings = || -> Vec<_> { stack.handle().parts().iter().map(Part::config).collect() };
     let before = settings();
     for ends in ["}".repeat(79), "]".repeat(79), String::new()] {
         let deep = format!("{{{} = ", dotted(79)).repeat(79);
