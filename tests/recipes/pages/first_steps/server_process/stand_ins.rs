@@ -7,7 +7,16 @@ pub(super) mod axum {
     pub(crate) use ::axum::{BoxError, Router, extract, http, middleware};
 
     pub(crate) mod routing {
-        pub(crate) use ::axum::routing::any as post;
+        use ::axum::handler::Handler;
+        use ::axum::routing::{MethodFilter, MethodRouter, on};
+
+        pub(crate) fn post<T: 'static>(handler: impl Handler<T, ()>) -> MethodRouter {
+            let writes = MethodFilter::POST
+                .or(MethodFilter::PUT)
+                .or(MethodFilter::PATCH)
+                .or(MethodFilter::DELETE);
+            on(writes, handler)
+        }
     }
 
     pub(crate) fn serve(listener: TcpListener, app: Router) -> Serve<TcpListener, Router, Router> {
