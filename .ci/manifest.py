@@ -106,10 +106,6 @@ for number, rest in headings[1:]:
         faults.append(f"the heading of {number} in CHANGELOG.md must end with its commit, as in: , commit `e7b6902`")
 if logged[0] != present:
     faults.append(f"the package has version {present}, but CHANGELOG.md begins with {logged[0]}")
-for path in [*Path().glob("src/**/*.rs"), *Path().glob("stores/*/src/**/*.rs"), *Path().glob("crates/*/src/**/*.rs")]:
-    for since in re.findall(r'deprecated\(\s*since = "(.*?)"', path.read_text(encoding="utf-8")):
-        if since not in logged:
-            faults.append(f"{path} deprecates an item since {since}, but CHANGELOG.md has {', '.join(logged)}")
 if faults:
     sys.exit("\n".join(faults))
 print(f"{len(linked(metadata)) - 1} dependencies with every feature on every platform; all support Rust {ours}")

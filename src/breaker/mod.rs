@@ -343,7 +343,5 @@ pub use future::{AtResponse, ResponseFuture, Settle, Unsettled};
 pub use layer::{BreakerHandle, BreakerLayer};
 pub use report::StateWatch;
 pub use service::Breaker;
-#[expect(deprecated, reason = "the former name keeps working")]
-pub use state::Snapshot;
 pub use state::{BreakerSnapshot, Cause, State};
 pub use window::Window;

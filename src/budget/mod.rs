@@ -38,10 +38,6 @@ pub use throttle::{ThrottleBudget, ThrottleBudgetConfig};
 pub use token::{TokenBudget, TokenConfig};
 pub use windowed::{WindowedBudget, WindowedConfig};
 
-/// Former name of [`ThrottleBudgetConfig`].
-#[deprecated(since = "0.1.1", note = "renamed to `ThrottleBudgetConfig`")]
-pub type ThrottleConfig = ThrottleBudgetConfig;
-
 /// Decides which extra attempts are allowed. Every attempt after the first of a call is an extra
 /// one: a retry, or a hedge.
 ///

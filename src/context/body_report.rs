@@ -1,7 +1,6 @@
 //! Lets the layer that reads a response body report its end to the balancer.
 
 use std::fmt;
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
 
 /// The receiver of a [`BodyReport`].
@@ -13,7 +12,7 @@ pub(crate) trait BodyListener: Send + Sync {
 /// An extension of a response whose headers were classified as a success. The first layer that
 /// wraps the body takes it, so the balancer needs no body type of its own.
 pub struct BodyReport {
-    listener: AssertUnwindSafe<Arc<dyn BodyListener>>,
+    listener: Arc<dyn BodyListener>,
     attempt: (u32, u32),
     /// The balancer counts the strong references as the open streams of the endpoint.
     streams: Weak<()>,
@@ -27,7 +26,7 @@ impl BodyReport {
         streams: Weak<()>,
     ) -> Self {
         Self {
-            listener: AssertUnwindSafe(listener),
+            listener,
             attempt,
             streams,
             open_stream: None,

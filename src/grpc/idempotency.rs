@@ -59,14 +59,6 @@ impl ResultPolicy {
         Self(Verdicts::new(Some(OnError::Release)))
     }
 
-    /// Releases the key after every code that may mean a failure, and after an error other than a
-    /// rejection. Codes of calls that may still be running do not release it.
-    #[must_use]
-    pub const fn retry_server_errors(mut self) -> Self {
-        self.0.failure = Some(OnError::Release);
-        self
-    }
-
     /// Treats the outcome as unknown after every code that may mean a failure, and after an error
     /// other than a rejection.
     #[must_use]

@@ -11,14 +11,14 @@ use crate::value::{Name, Rng};
 
 use super::normalize::normalize;
 use super::origin::{Origin, OriginCounters};
-use super::{Baggage, Never, Sampler, TraceContext, TraceHandle, TraceState, policy};
+use super::{Always, Baggage, Sampler, TraceContext, TraceHandle, TraceState, policy};
 
 /// Makes [`TraceClient`] services.
 ///
 /// The services of one layer and of its clones share their metrics.
 #[derive(Clone, Debug)]
 #[must_use]
-pub struct TraceClientLayer<M = Never> {
+pub struct TraceClientLayer<M = Always> {
     shared: Arc<Shared>,
     sampler: M,
 }
@@ -29,8 +29,6 @@ struct Shared {
     handle: TraceHandle,
     counters: OriginCounters,
     rng: Rng,
-    /// False until a sampler is set. The type parameter is `Never` until then, and is not called.
-    has_sampler: bool,
     carries_baggage: bool,
     writer: Writer,
 }
@@ -50,23 +48,21 @@ impl TraceClientLayer {
         let shared = Shared {
             counters: OriginCounters::new(&labels, &origins),
             rng: Rng::thread(),
-            has_sampler: false,
             carries_baggage: false,
             writer: Writer::Own,
             handle: TraceHandle::new(labels),
         };
         Self {
             shared: Arc::new(shared),
-            sampler: Never,
+            sampler: Always,
         }
     }
 }
 
 impl<M> TraceClientLayer<M> {
     /// Sets the sampler, which decides whether a trace that starts here is sampled. Default: every
-    /// trace is sampled, as with [`Always`](super::Always).
-    pub fn sampler<N>(mut self, sampler: N) -> TraceClientLayer<N> {
-        Arc::make_mut(&mut self.shared).has_sampler = true;
+    /// trace is sampled, as with [`Always`].
+    pub fn sampler<N>(self, sampler: N) -> TraceClientLayer<N> {
         TraceClientLayer {
             shared: self.shared,
             sampler,
@@ -143,7 +139,7 @@ pub enum Writer {
 
 /// Writes a trace context to each outgoing call; made by [`TraceClientLayer`].
 #[derive(Clone, Debug)]
-pub struct TraceClient<S, M = Never> {
+pub struct TraceClient<S, M = Always> {
     inner: S,
     shared: Arc<Shared>,
     sampler: M,
@@ -198,8 +194,7 @@ impl<S, M: Sampler> TraceClient<S, M> {
         } else if let Some(call) = self.context_of_task() {
             (call, Origin::Current)
         } else {
-            let sampler = shared.has_sampler.then_some(&self.sampler);
-            let root = policy::root(sampler, None, &shared.rng);
+            let root = policy::root(&self.sampler, None, &shared.rng);
             // Attach the new trace, so that inner layers stay in it.
             request.attach(root.clone());
             (root, Origin::Minted)

@@ -6,7 +6,7 @@
 //! - I2: only the tracestate of a discarded context is kept, and only with `RestartKeepState`.
 //! - I3: the sampler decides only for new traces, and for a peer's context that leaves the decision
 //!   to us.
-//! - I4: without any decision, the sampled flag is set. This crate records nothing. A cleared flag
+//! - I4: the default sampler sets the sampled flag. This crate records nothing. A cleared flag
 //!   would stop the recording in the services behind us that use OpenTelemetry's defaults.
 
 use crate::value::Rng;
@@ -22,11 +22,11 @@ pub(super) struct Received {
     pub(super) is_in_request: bool,
 }
 
-/// Returns the context of an incoming request. Without a sampler, every new trace is sampled.
+/// Returns the context of an incoming request.
 pub(super) fn receive<M: Sampler>(
     extracted: Extracted,
     boundary: Boundary,
-    sampler: Option<&M>,
+    sampler: &M,
     rng: &Rng,
 ) -> Received {
     let new = |context, origin| Received {
@@ -83,7 +83,7 @@ pub(super) const fn origin(extracted: &Extracted) -> Option<Origin> {
 
 /// Starts a trace, with the sampler's decision.
 pub(super) fn root<M: Sampler>(
-    sampler: Option<&M>,
+    sampler: &M,
     replaced: Option<&TraceContext>,
     rng: &Rng,
 ) -> TraceContext {
@@ -92,10 +92,10 @@ pub(super) fn root<M: Sampler>(
 
 fn decide_sampling<M: Sampler>(
     context: TraceContext,
-    sampler: Option<&M>,
+    sampler: &M,
     replaced: Option<&TraceContext>,
 ) -> TraceContext {
-    let is_recorded = sampler.is_none_or(|sampler| sampler.sample(&context, replaced));
+    let is_recorded = sampler.sample(&context, replaced);
     with_decision(context, is_recorded)
 }
 
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
     use crate::context::{Carrier, Field, TRACEPARENT, TRACESTATE};
     use crate::telemetry::Labels;
-    use crate::trace::Never;
+    use crate::trace::Always;
     use crate::trace::normalize::normalize;
     use crate::trace::origin::OriginCounters;
 
@@ -215,7 +215,7 @@ mod tests {
         let received = receive(
             extracted(PARENT),
             Boundary::Continue,
-            Some(&panicking_sampler),
+            &panicking_sampler,
             &Rng::thread(),
         );
         assert_eq!(received.origin, Origin::Continued);
@@ -233,12 +233,7 @@ mod tests {
                 assert_eq!(replaced.map(TraceContext::span_id), Some(peer.span_id()));
                 false
             };
-            let received = receive(
-                extracted(PARENT),
-                boundary,
-                Some(&discarded),
-                &Rng::thread(),
-            );
+            let received = receive(extracted(PARENT), boundary, &discarded, &Rng::thread());
             assert_eq!(received.origin, Origin::Restarted);
             assert!(!received.is_in_request);
             let context = received.context;
@@ -247,7 +242,7 @@ mod tests {
             assert_eq!(context.state().as_str(), state);
 
             let unknown = |_: &TraceContext, replaced: Option<&TraceContext>| replaced.is_none();
-            let received = receive(extracted("x"), boundary, Some(&unknown), &Rng::thread());
+            let received = receive(extracted("x"), boundary, &unknown, &Rng::thread());
             assert_eq!(received.origin, Origin::Malformed);
             assert!(!received.is_in_request);
             let context = received.context;
@@ -257,13 +252,12 @@ mod tests {
 
     #[test]
     fn i4_trace_without_a_decision_is_sampled() {
-        let no_sampler = None::<&Never>;
         for boundary in [Boundary::Restart, Boundary::Continue] {
-            let received = receive(extracted("x"), boundary, no_sampler, &Rng::thread());
+            let received = receive(extracted("x"), boundary, &Always, &Rng::thread());
             assert!(received.context.flags().is_sampled(), "{boundary:?}");
         }
         let unsampled = extracted(&PARENT.replace("-01", "-00"));
-        let received = receive(unsampled, Boundary::Continue, no_sampler, &Rng::thread());
+        let received = receive(unsampled, Boundary::Continue, &Always, &Rng::thread());
         assert!(!received.context.flags().is_sampled(), "the peer decided");
     }
 }

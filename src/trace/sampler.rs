@@ -26,7 +26,7 @@ where
     }
 }
 
-/// Samples every trace, as a layer does without a sampler.
+/// Samples every trace. It is the default of both layers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Always;
 
@@ -38,9 +38,6 @@ impl Sampler for Always {
 
 /// Samples no trace. Services behind this one that use OpenTelemetry's defaults then record nothing
 /// of the traces that start here.
-///
-/// It is also the type parameter of a layer without a sampler. It is not called then, and every
-/// trace is sampled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Never;
 

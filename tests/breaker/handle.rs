@@ -214,13 +214,3 @@ async fn handle_returns_current_settings() {
     handle.reconfigure(config().probes(7)).unwrap();
     assert_eq!(handle.config(), config().probes(7));
 }
-
-#[test]
-#[expect(deprecated, reason = "the former names keep working")]
-fn former_names_still_work() {
-    let config = BreakerConfig::default();
-    assert_eq!(config.clone().volume_min(7), config.min_calls(7));
-    let (_, handle) = breaker(BreakerConfig::default());
-    let snapshot: mainstay::breaker::Snapshot = handle.snapshot();
-    assert_eq!(snapshot.calls(), 0);
-}

@@ -406,8 +406,8 @@ fn assert_release_stops(call: impl AsyncFnOnce(&mut FolderLease)) {
 }
 
 #[test]
-fn futures_of_the_lease_keep_their_auto_traits() {
-    fn check(_: impl Send + Sync + std::panic::RefUnwindSafe) {}
+fn futures_of_the_lease_are_send_and_sync() {
+    fn check(_: impl Send + Sync) {}
     let mut lease = Folder::new().lease();
     check(lease.acquire(None));
     check(lease.renew());

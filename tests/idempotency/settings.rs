@@ -58,13 +58,6 @@ async fn duration_sets_the_retention_in_place_of_a_config() {
 }
 
 #[test]
-fn former_name_of_on_lease_expired_still_works() {
-    use mainstay::idempotency::OnLeaseExpired;
-    assert_eq!(OnLeaseExpired::TakeOver, OnLeaseExpired::TakeOver);
-    assert_eq!(OnLeaseExpired::default(), OnLeaseExpired::Indeterminate);
-}
-
-#[test]
 fn settings_are_parsed_and_unknown_fields_rejected() {
     let read = |text| serde_json::from_str::<MemoryStoreConfig>(text);
     assert_eq!(read("{}").unwrap(), MemoryStoreConfig::default());

@@ -63,8 +63,7 @@ fn bypass_counter_has_its_cause_under_both_label_names() {
             labels.extend(own.map(|label| (label.key().to_owned(), label.value().to_owned())));
         }
     }
-    let reason = |key: &str| (key.to_owned(), "store_down".to_owned());
-    assert_eq!(labels, [reason("reason"), reason("why")]);
+    assert_eq!(labels, [("reason".to_owned(), "store_down".to_owned())]);
 }
 
 #[test]

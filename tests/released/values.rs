@@ -1,8 +1,4 @@
 //! Settings and messages with every field set, as in the released commit.
-#![allow(
-    deprecated,
-    reason = "the released commit also compiles this file, and has only the old names"
-)]
 
 use std::fmt::Debug;
 use std::num::NonZeroU32;
@@ -47,7 +43,7 @@ pub(crate) fn settings(to: &mut impl Visit) {
     retries(to);
     let breaker = BreakerConfig::default()
         .window(Window::Count { calls: 50 })
-        .volume_min(2)
+        .min_calls(2)
         .failure_ratio(percent(30))
         .slow_ratio(percent(40))
         .slow_duration(3 * MILLI)
@@ -66,7 +62,7 @@ pub(crate) fn settings(to: &mut impl Visit) {
     let bulkhead = BulkheadConfig::default()
         .concurrency(2)
         .queue(3)
-        .wait_max(4 * MILLI)
+        .max_wait(4 * MILLI)
         .order(Order::LifoUnderBacklog(percent(5)))
         .retry_hint(6 * MILLI);
     to.visit("bulkhead", bulkhead);
@@ -103,12 +99,12 @@ pub(crate) fn settings(to: &mut impl Visit) {
 fn retries(to: &mut impl Visit) {
     let retry = RetryConfig::default()
         .attempts(7)
-        .base(2 * MILLI)
+        .base_delay(2 * MILLI)
         .base_overload(3 * MILLI)
         .factor(4)
-        .delay_max(5 * MILLI)
+        .max_delay(5 * MILLI)
         .jitter(Jitter::Decorrelated)
-        .elapsed_max(6 * MILLI)
+        .max_elapsed(6 * MILLI)
         .ready_max(7 * MILLI)
         .nested(Nested::Retry);
     to.visit("retry", retry);
@@ -157,7 +153,7 @@ pub(crate) fn choices(to: &mut impl Visit) {
 /// neither.
 pub(crate) fn edges(to: &mut impl Visit) {
     let never = RetryConfig::default()
-        .elapsed_max(Duration::MAX)
+        .max_elapsed(Duration::MAX)
         .attempts(u32::MAX);
     to.visit("retry_without_end", never);
     // The defaults of the released commit.

@@ -1,7 +1,6 @@
 //! If a range depends on another setting, its error has the value of that setting.
 
 use std::future::pending;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
 use mainstay::breaker::{BreakerConfig, Window};
@@ -152,7 +151,7 @@ fn file_and_reload_name_the_other_setting() {
 
 #[test]
 fn other_setting_changes_no_accessor_equality_or_size() {
-    fn has_auto_traits(_: &(impl Send + Sync + Unpin + UnwindSafe + RefUnwindSafe)) {}
+    fn has_auto_traits(_: &(impl Send + Sync + Unpin)) {}
     let error = IdempotencyConfig::default()
         .lease(600 * SECOND)
         .validate()

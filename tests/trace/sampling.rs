@@ -52,13 +52,6 @@ async fn explicit_never_sampler_is_used() {
     assert!(!is_recorded(&through(&none, Request::default()).await));
 }
 
-/// Programs that name these types must still compile.
-#[test]
-fn layer_type_without_a_sampler_is_never() {
-    let _server: TraceServerLayer<Never, Boundary> = TraceServerLayer::new("api");
-    let _client: TraceClientLayer<Never> = TraceClientLayer::new("peer");
-}
-
 #[tokio::test]
 async fn writer_forward_sends_the_parent_unchanged() {
     let forward = TraceClientLayer::new("peer").writer(Writer::Forward);

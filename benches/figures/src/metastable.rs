@@ -9,7 +9,7 @@ use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::deadline::{
     DeadlineClientConfig, DeadlineClientLayer, DeadlineServerConfig, DeadlineServerLayer,
 };
-use mainstay::retry::budget::{TokenBudget, TokenConfig};
+use mainstay::budget::{TokenBudget, TokenConfig};
 use mainstay::retry::{ByClone, Jitter, RetryConfig, RetryLayer, Unlimited};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use tokio::time::{Instant, sleep, sleep_until};

@@ -34,7 +34,7 @@ pub(super) const MAX_COUNTER: u64 = u64::MAX / 2;
 
 /// Requests the lease of one resource for one incarnation. It has no clock and does no I/O.
 ///
-/// The caller decides when to start an attempt. Use [`Tenure`](crate::coordination::Tenure) to
+/// The caller decides when to start an attempt. Use [`Tenure`](crate::coordination::protocol::Tenure) to
 /// schedule renewals. Every `jitter` is 64 uniform random bits.
 #[derive(Debug)]
 #[cfg_attr(test, derive(Clone))]

@@ -104,13 +104,6 @@ impl ResultPolicy {
         Self(Verdicts::new(Some(OnError::Release)))
     }
 
-    /// Releases the key after a 5xx, and after an error that is not a rejection.
-    #[must_use]
-    pub const fn retry_server_errors(mut self) -> Self {
-        self.0.failure = Some(OnError::Release);
-        self
-    }
-
     /// Treats the outcome as unknown after a 408, 425, 429 or 5xx, and after an error that is not a
     /// rejection.
     #[must_use]
@@ -284,10 +277,6 @@ mod tests {
                 ResultPolicy::default().unknown_on_server_error(),
                 OnError::Unknown,
             ),
-            (
-                ResultPolicy::at_most_once().retry_server_errors(),
-                OnError::Release,
-            ),
         ];
         for (policy, failure) in modes {
             let [conflict, broken, busy] = match failure {
@@ -314,11 +303,10 @@ mod tests {
 
     #[test]
     fn last_override_of_a_status_applies() {
-        let policy = ResultPolicy::default()
+        let policy = ResultPolicy::at_least_once()
             .status(StatusCode::OK, Release)
             .status(StatusCode::SERVICE_UNAVAILABLE, Unknown)
-            .status(StatusCode::OK, Tombstone)
-            .retry_server_errors();
+            .status(StatusCode::OK, Tombstone);
         assert_eq!(verdict_for(&policy, 200), Tombstone);
         assert_eq!(verdict_for(&policy, 503), Unknown);
         assert_eq!(verdict_for(&policy, 201), Keep);
