@@ -17,7 +17,7 @@ use super::{BreakerConfig, Cancelled, OnPushback, Rule, Window};
 #[serde(default = "BreakerConfig::default", deny_unknown_fields)]
 struct Fields {
     window: Window,
-    #[serde(rename = "volume_min", alias = "min_calls")]
+    #[serde(alias = "volume_min")]
     min_calls: Defaulted<u32>,
     #[serde(serialize_with = "off::serialize", deserialize_with = "set_ratio")]
     failure_ratio: Defaulted<Option<Ratio>>,
@@ -43,11 +43,9 @@ struct Fields {
     ramp_floor: Ratio,
     cancelled: Cancelled,
     overdue_factor: Defaulted<u32>,
-    #[serde(skip_serializing_if = "crate::settings::is_true")]
     enabled: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     rule: Option<Rule>,
-    #[serde(skip_serializing_if = "crate::settings::is_false")]
     trial: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     forget_failures: Option<bool>,

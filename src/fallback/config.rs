@@ -6,10 +6,6 @@
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct FallbackConfig {
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_true")
-    )]
     pub(super) enabled: bool,
 }
 

@@ -17,10 +17,6 @@ pub struct HedgeConfig {
     pub(super) min_calls: u32,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) window: Duration,
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_true")
-    )]
     pub(super) enabled: bool,
 }
 

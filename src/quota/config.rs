@@ -28,10 +28,6 @@ pub struct QuotaConfig {
     pub(super) queue: u32,
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(crate) max_report_age: Defaulted<Duration>,
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_true")
-    )]
     pub(super) enabled: bool,
 }
 

@@ -121,8 +121,8 @@ impl<T: Copy> Defaulted<T> {
 
 #[cfg(feature = "serde")]
 impl<T: Copy + Default + PartialEq> Defaulted<T> {
-    /// For `skip_serializing_if`: omits a newer setting that is not in use, so that earlier
-    /// releases can read the file.
+    /// For `skip_serializing_if`: omits a setting that is not in use, so that it is still unset
+    /// when it is read again.
     pub(crate) fn is_unused(&self) -> bool {
         !self.is_set() && self.value == T::default()
     }

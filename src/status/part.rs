@@ -6,7 +6,6 @@ use serde_json::{Value, to_value};
 use crate::layer::{DryRunCounts, LayerStats};
 use crate::stack::Part;
 use crate::time::Instant;
-use crate::value::current_name;
 
 #[derive(Debug, Serialize)]
 pub(super) struct PartView {
@@ -53,17 +52,7 @@ impl PartView {
         // A config serializes as an object with one key: the kind of the layer.
         let mut settings = to_value(part.config()).unwrap_or_default();
         let settings = settings.get_mut(self.kind).map(Value::take);
-        self.settings = settings.map(with_current_names).unwrap_or_default();
+        self.settings = settings.unwrap_or_default();
         self
     }
-}
-
-/// Replaces the former names of settings, which configs still serialize, by the current names.
-fn with_current_names(settings: Value) -> Value {
-    let Value::Object(fields) = settings else {
-        return settings;
-    };
-    let fields = fields.into_iter();
-    let renamed = fields.map(|(name, value)| (current_name(&name).to_owned(), value));
-    Value::Object(renamed.collect())
 }

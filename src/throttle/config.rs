@@ -17,10 +17,6 @@ pub struct ThrottleConfig {
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) window: Duration,
     pub(super) count_rate_limits: bool,
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_true")
-    )]
     pub(super) enabled: bool,
 }
 

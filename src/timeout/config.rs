@@ -13,10 +13,6 @@ use crate::settings::Defaulted;
 pub struct TimeoutConfig {
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(crate) limit: Defaulted<Duration>,
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_true")
-    )]
     pub(crate) enabled: bool,
 }
 

@@ -19,22 +19,6 @@ pub struct ConfigError {
     allowed: &'static str,
 }
 
-/// Renamed settings, as `(former name, current name)`. Serialized settings and
-/// [`ConfigError::field`] still use the former names.
-const RENAMED_SETTINGS: &[(&str, &str)] = &[
-    ("base", "base_delay"),
-    ("delay_max", "max_delay"),
-    ("elapsed_max", "max_elapsed"),
-    ("volume_min", "min_calls"),
-    ("wait_max", "max_wait"),
-];
-
-/// Returns the current name of a setting.
-pub(crate) fn current_name(name: &str) -> &str {
-    let renamed = RENAMED_SETTINGS.iter().find(|(former, _)| *former == name);
-    renamed.map_or(name, |(_, current)| current)
-}
-
 /// Replaces the `Debug` text of the largest duration.
 pub(crate) fn readable_value(value: &str) -> &str {
     match value {
@@ -132,8 +116,7 @@ impl fmt::Display for ConfigError {
         write!(
             f,
             "{} is {value}, but must be {}{others}",
-            current_name(self.field),
-            self.allowed
+            self.field, self.allowed
         )
     }
 }

@@ -14,7 +14,8 @@ mod ratio_serde;
 mod rng;
 
 pub use config_error::ConfigError;
-pub(crate) use config_error::{current_name, readable_value};
+#[cfg(feature = "stack-file")]
+pub(crate) use config_error::readable_value;
 pub use name::Name;
 #[cfg(any(feature = "balance", feature = "stack-file"))]
 pub(crate) use name::normalize_name;

@@ -88,7 +88,7 @@ fn open_max_accepts_durations_but_not_off() {
 }
 
 #[test]
-fn min_calls_is_read_under_both_names_and_written_as_before() {
+fn min_calls_is_also_read_under_its_former_name() {
     let config = BreakerConfig::default().min_calls(7);
     for name in ["min_calls", "volume_min"] {
         let text = format!(r#"{{ "{name}": 7 }}"#);
@@ -97,5 +97,5 @@ fn min_calls_is_read_under_both_names_and_written_as_before() {
             config
         );
     }
-    assert_eq!(serde_json::to_value(&config).unwrap()["volume_min"], 7);
+    assert_eq!(serde_json::to_value(&config).unwrap()["min_calls"], 7);
 }

@@ -208,7 +208,7 @@ async fn new_settings_apply_to_new_calls_only() {
 
     let wrong = shorter.clone().max_wait(Duration::ZERO);
     let error = bulkhead.handle.reconfigure(wrong).unwrap_err();
-    assert_eq!(error.field(), "wait_max");
+    assert_eq!(error.field(), "max_wait");
     assert!(error.to_string().starts_with("max_wait is 0ns, "));
     assert_eq!(bulkhead.handle.snapshot().config(), &shorter);
 }

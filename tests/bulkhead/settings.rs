@@ -31,6 +31,6 @@ fn durations_are_text_and_max_wait_has_two_names() {
         assert_eq!(read, config, "{file}");
     }
     let written = serde_json::to_value(&config).unwrap();
-    assert_eq!(written["wait_max"], "250ms");
+    assert_eq!(written["max_wait"], "250ms");
     assert_eq!(written["retry_hint"], "1s");
 }

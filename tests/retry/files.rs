@@ -52,9 +52,9 @@ fn durations_are_text_and_renamed_settings_are_read() {
         assert_eq!(read, config, "{file}");
     }
     let written = serde_json::to_value(&config).unwrap();
-    assert_eq!(written["base"], "10ms");
-    assert_eq!(written["delay_max"], "1m 30s");
-    assert_eq!(written["elapsed_max"], "never");
+    assert_eq!(written["base_delay"], "10ms");
+    assert_eq!(written["max_delay"], "1m 30s");
+    assert_eq!(written["max_elapsed"], "never");
     assert_eq!(written["ready_max"], "100ms");
     let window = serde_json::to_value(WindowedConfig::default()).unwrap();
     assert_eq!(window["window"], "10s");

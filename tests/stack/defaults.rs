@@ -137,7 +137,7 @@ fn one_setting_of_a_breaker_builds() {
         (default().probe_successes(3), "breaker.probes", json!(3)),
         (
             default().window(Window::Count { calls: 10 }),
-            "breaker.volume_min",
+            "breaker.min_calls",
             json!(10),
         ),
         (

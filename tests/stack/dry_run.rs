@@ -139,14 +139,14 @@ fn preset_in_a_file_keeps_the_dry_run_of_the_code() {
 }
 
 #[test]
-fn settings_without_a_dry_run_are_written_as_before() {
+fn settings_without_a_dry_run_are_written_with_it_off() {
     let all: [PartConfig; 3] = [
         RateConfig::default().into(),
         BulkheadConfig::default().into(),
         BreakerConfig::default().into(),
     ];
     let written = serde_json::to_string(&all).unwrap();
-    assert!(!written.contains("trial"), "{written}");
+    assert_eq!(written.matches(r#""trial":false"#).count(), 3, "{written}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -368,7 +368,6 @@ async fn each_setting_alone_is_seen_however_it_is_set() {
         let config = read(keys.clone());
         keys.as_object_mut().unwrap().remove(name);
         let default = read(keys);
-        // Settings are written under their former names, and some defaults are left out.
         let (default, written) = (json!(default), json!(config));
         let mut keys = written[kind].as_object().unwrap().iter();
         let (key, expected) = keys

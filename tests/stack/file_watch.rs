@@ -221,8 +221,7 @@ async fn reload_is_logged_and_a_rejection_shows_until_fixed() {
     folder.write(file(3) + "retry = 'off'\n");
     sleep(CHECK_TIME).await;
     let logged = events.fields().pop().unwrap();
-    let changes =
-        "payments.retry.enabled: default -> false; payments.timeout.limit: \"2s\" -> \"3s\"";
+    let changes = "payments.retry.enabled: true -> false; payments.timeout.limit: \"2s\" -> \"3s\"";
     assert!(logged.ends_with(changes), "{logged}");
     assert!(!is_rejected());
 }

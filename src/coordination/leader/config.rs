@@ -13,10 +13,6 @@ use crate::error::ConfigError;
 pub struct LeaderConfig {
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(super) min_remaining: Duration,
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_true")
-    )]
     pub(crate) enabled: bool,
 }
 

@@ -18,10 +18,6 @@ pub struct DeadlineClientConfig {
     pub(super) min: Duration,
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub(super) send_priority: bool,
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_true")
-    )]
     pub(super) enabled: bool,
 }
 

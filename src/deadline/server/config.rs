@@ -22,10 +22,6 @@ pub struct DeadlineServerConfig {
     pub(super) refusals_max: Ratio,
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
     pub(super) trust_priority: bool,
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_true")
-    )]
     pub(super) enabled: bool,
 }
 

@@ -15,10 +15,6 @@ pub struct RequestBodyConfig {
     #[cfg_attr(feature = "serde", serde(with = "crate::settings::duration"))]
     pub(crate) idle: Defaulted<Duration>,
     pub(super) min_rate: u32,
-    #[cfg_attr(
-        feature = "serde",
-        serde(skip_serializing_if = "crate::settings::is_true")
-    )]
     pub(crate) enabled: bool,
 }
 

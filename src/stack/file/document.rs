@@ -9,9 +9,10 @@ use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
 
 use crate::time::Instant;
-use crate::value::{current_name, normalize_name};
+use crate::value::normalize_name;
 
 use super::SettingsError;
+use super::former_names::current_name;
 use super::nesting::{MAX_DEPTH, too_deep_at};
 use super::report::Unused;
 

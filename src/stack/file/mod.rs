@@ -12,6 +12,7 @@
 mod document;
 mod environment;
 mod error;
+mod former_names;
 mod load;
 mod names;
 mod nesting;

@@ -9,10 +9,10 @@ use crate::stack::layer_id::TableName;
 use crate::stack::{PartConfig, Preset};
 use crate::time::Instant;
 use crate::value::Rate;
-use crate::value::current_name;
 
 use super::SettingsError;
 use super::document::Document;
+use super::former_names::current_name;
 use super::names::nearest;
 use super::reader::{Expectation, ReadError, boolean, read};
 use super::report::to_owned_path;
@@ -237,9 +237,7 @@ impl<'a> Section<'a> {
         error: &ConfigError,
         allowed: &str,
     ) -> SettingsError {
-        let field = self
-            .path_to(&[table, current_name(error.field())])
-            .join(".");
+        let field = self.path_to(&[table, error.field()]).join(".");
         let error = SettingsError::invalid_value(&field, error.value(), allowed);
         self.document
             .add_location(self.document.find(&self.path).key_start, error)
@@ -275,11 +273,10 @@ pub(super) fn read_layer_config(kind: &str, keys: Table) -> Result<PartConfig, R
     read(&Table::from_iter([(kind.to_owned(), keys.into())]).into())
 }
 
-/// Serializes a layer's settings to a table, with the current names of the settings. Some defaults
-/// are left out.
+/// Serializes a layer's settings to a table. Some unset settings are left out.
 pub(super) fn to_table(config: &PartConfig) -> Table {
     match Table::try_from(config).map(|mut root| root.remove(config.kind())) {
-        Ok(Some(Value::Table(keys))) => with_current_names(keys),
+        Ok(Some(Value::Table(keys))) => keys,
         other => unreachable!("settings were written as {other:?}"),
     }
 }
@@ -292,7 +289,6 @@ fn with_current_names(keys: Table) -> Table {
 
 /// Returns the path to a setting, which may be in an inner table or in a list of limits.
 fn find(value: &Value, name: &str) -> Option<Vec<String>> {
-    let name = current_name(name);
     let within = |step: String, inner: &Value| Some([vec![step], find(inner, name)?].concat());
     let is_invalid_limit = |limit: &Value| {
         let error = read::<Rate>(limit)
