@@ -76,7 +76,7 @@ impl Code {
 
     /// Returns the code with this number, or [`Unknown`](Self::Unknown) if the number is not
     /// listed.
-    pub fn of_number(number: u32) -> Self {
+    pub(crate) fn of_number(number: u32) -> Self {
         let code = usize::try_from(number)
             .ok()
             .and_then(|at| Self::ALL.get(at));

@@ -23,7 +23,6 @@
 //! | [`Watch`] | controls the probe, records its calls, and counts its live requests, responses and futures |
 //! | [`Stepper`] | polls a call step by step; finds calls that lose their waker, or wake themselves in a loop |
 //! | [`drop_at_every_poll`] | cancels a call at every possible point |
-//! | [`simulator`] | runs communicating state machines with faults that depend on a seed |
 //! | [`Report`] | lists the cases that a store failed, from the `conformance` suites |
 //! | [`CountingWaker`] | counts its wake-ups, and shows whether a clone of it exists |
 //!
@@ -72,6 +71,8 @@ mod act;
 mod drops;
 mod probe;
 mod report;
+// It is public only for the tests of this project.
+#[doc(hidden)]
 pub mod simulator;
 mod stepper;
 mod token;

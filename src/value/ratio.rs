@@ -84,7 +84,7 @@ impl Ratio {
     }
 
     /// Returns the share in millionths, for exact sums.
-    pub const fn millionths(self) -> u32 {
+    pub(crate) const fn millionths(self) -> u32 {
         self.millionths
     }
 }

@@ -36,6 +36,42 @@ pub(super) const MAX_COUNTER: u64 = u64::MAX / 2;
 ///
 /// The caller decides when to start an attempt. Use [`Tenure`](crate::coordination::protocol::Tenure) to
 /// schedule renewals. Every `jitter` is 64 uniform random bits.
+///
+/// ```
+/// use mainstay::coordination::protocol::{Acceptor, Answer, Event, Proposer};
+/// use mainstay::coordination::{
+///     AcceptorId, Incarnation, Members, MembersConfig, Moment, NodeId, Owner, Timing,
+///     TimingConfig,
+/// };
+///
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let timing = Timing::new(TimingConfig::default())?;
+/// let ids = [AcceptorId(1), AcceptorId(2), AcceptorId(3)];
+/// let me = Owner { node: NodeId(1), incarnation: Incarnation(0x5eed) };
+/// let mut proposer = Proposer::new(me, Members::new(MembersConfig::new(ids))?, timing);
+/// let mut acceptors = ids.map(|id| Acceptor::embedded(id, &timing, None));
+///
+/// let now = Moment::ORIGIN;
+/// let mut send = proposer.start(now, 7).send;
+/// let mut elected = None;
+/// while let Some(message) = send.take() {
+///     for acceptor in &mut acceptors {
+///         let reply = match acceptor.handle(message, now) {
+///             Answer::Silence => continue,
+///             Answer::Reply(reply) => reply,
+///             Answer::Write(write) => write.written(), // once `write.record()` is on disk
+///         };
+///         let step = proposer.handle(reply, now);
+///         send = step.send.or(send);
+///         elected = step.event.or(elected);
+///     }
+/// }
+/// assert!(matches!(elected, Some(Event::Elected(_))));
+/// assert!(proposer.grant(now).is_some());
+/// assert!(proposer.grant(now.after(timing.ttl())).is_none()); // the lease was not renewed
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug)]
 #[cfg_attr(test, derive(Clone))]
 pub struct Proposer {
