@@ -2,9 +2,9 @@
 //! and `load_shed` box the errors of their inner service.
 //!
 //! A box can be downcast only to a concrete type, and the `E` of `Error<E>` is unknown. The only
-//! other access to a boxed error is `source()`, but programs rely on it returning the rejection's
-//! cause. So `Error::source` returns the rejection itself only while [`boxed_rejection`] has set a
-//! flag.
+//! other access to a boxed error is `source()`. A rejection there would be ambiguous, because any
+//! other error can have one as its source too. So `Error::source` returns the rejection itself only
+//! while [`boxed_rejection`] has set a flag, and otherwise the rejection's cause.
 
 use std::cell::Cell;
 use std::error::Error as StdError;

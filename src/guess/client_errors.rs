@@ -46,12 +46,9 @@ impl Client {
     }
 }
 
-/// Returns the text of a client's private error that names a cause and has no variable part.
-pub(crate) fn fixed_text(error: &dyn std::error::Error) -> Option<&'static str> {
-    let text = error.to_string();
-    ["dns error", "operation timed out"]
-        .into_iter()
-        .find(|fixed| *fixed == text)
+/// Returns true for the private error of hyper-util's connector after a failed DNS lookup.
+pub(crate) fn is_dns_failure(error: &dyn std::error::Error) -> bool {
+    error.to_string() == "dns error"
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@
 //! | the name of `Response` | a warning | the warning is missing | `type_names` |
 //! | **the name of `http`'s `Request`** | whether a retry or hedge layer from `new` repeats a request | it repeats each request | `type_names` |
 //! | the names of the clients' errors | a warning about a missing feature | the warning is missing | `client_errors` |
-//! | the texts of a failed DNS lookup and of reqwest's timeout | a part of a log line | that part is missing | `tests/logs/retries.rs` |
+//! | the text of a failed DNS lookup, with hyper-util or tonic | a part of a log line | that part is missing | `tests/logs/retries.rs` |
 //! | the names of reqwest's body and URL extension | a warning about redirects | the warning is missing, or false | `tests/cache/redirects.rs` |
 //! | **the texts of hyper's and hyper-util's errors** | whether a request ran, and whether it counts | the request may have run | `error_texts`, `tests/transport` |
 //! | **the text of a connector's error** | whether a POST was never sent | the POST is not sent again | `error_texts` |

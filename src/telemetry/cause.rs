@@ -18,13 +18,15 @@ use tower::BoxError;
 
 use crate::classify::{Classify, Failure};
 use crate::error::{Failed, Rejection, SOURCE_DEPTH_MAX, StackError};
-use crate::guess::client_errors::fixed_text;
+use crate::guess::client_errors::is_dns_failure;
 
 use super::{Causes, without_secrets};
 
 /// The type of `transport::is_of_known_client`. Callers pass that function, because `transport`
 /// uses this module.
 type IsOfKnownClient = fn(&(dyn StdError + 'static)) -> bool;
+
+const DNS_FAILURE: &str = "dns error";
 
 /// The reason why an attempt failed. It prints on one line, without secrets.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +60,7 @@ impl<'a> Cause<'a> {
             return self.to_string();
         };
         let mut texts = Vec::new();
+        let mut named_cause = None;
         for error in successors(Some(error), |&error| error.source()).take(SOURCE_DEPTH_MAX) {
             if error.is::<Rejection>() {
                 // Without its source, which can be the error of an earlier attempt.
@@ -65,7 +68,10 @@ impl<'a> Cause<'a> {
                 break;
             }
             texts.extend(text_without_data(error, is_of_known_client));
+            named_cause = named_cause.or_else(|| cause_of_reqwest(error));
         }
+        let is_new = |cause: &&str| texts.iter().all(|text| text != cause);
+        texts.extend(named_cause.filter(is_new).map(str::to_owned));
         if texts.is_empty() {
             return "not logged, because it may contain private data".to_owned();
         }
@@ -100,8 +106,23 @@ fn text_without_data(
     match error.downcast_ref::<io::Error>() {
         Some(error) if error.raw_os_error().is_some() => Some(error.to_string()),
         Some(error) => Some(format!("an I/O error: {}", error.kind())),
-        None => fixed_text(error).map(str::to_owned),
+        None => is_dns_failure(error).then(|| DNS_FAILURE.to_owned()),
     }
+}
+
+/// Names a cause that reqwest's error has only as a private source.
+#[cfg(feature = "reqwest")]
+fn cause_of_reqwest(error: &(dyn StdError + 'static)) -> Option<&'static str> {
+    let error = error.downcast_ref::<reqwest::Error>()?;
+    if error.is_dns() {
+        return Some(DNS_FAILURE);
+    }
+    error.is_timeout().then_some("operation timed out")
+}
+
+#[cfg(not(feature = "reqwest"))]
+fn cause_of_reqwest(_: &(dyn StdError + 'static)) -> Option<&'static str> {
+    None
 }
 
 /// Returns the `source()` for the rejection of a cancelled attempt, if an earlier attempt had

@@ -5,6 +5,8 @@ use std::fmt;
 use std::iter;
 use std::sync::Arc;
 
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
+
 use crate::context::{Carrier, Field};
 use crate::error::ConfigError;
 
@@ -18,6 +20,15 @@ const BYTES_MAX: usize = 8192;
 /// The number of bytes to read. Malformed and empty members do not count toward the limits above,
 /// so this limit bounds the work for a value that consists of them.
 const READ_MAX: usize = 32 * 1024;
+
+/// The ASCII characters that are encoded in a value: `%`, and all that [`is_octet`] rejects.
+const ENCODED: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'%')
+    .add(b',')
+    .add(b';')
+    .add(b'\\');
 
 /// The members of a `baggage` field: at most 64, in at most 8192 bytes.
 ///
@@ -116,7 +127,7 @@ impl Baggage {
             let allowed = "a token of RFC 9110: letters, digits and !#$%&'*+-.^_`|~";
             return Err(ConfigError::new("key", key, allowed));
         }
-        let new = format!("{key}={}", encode(value));
+        let new = format!("{key}={}", utf8_percent_encode(value, ENCODED));
         let mut new = Some(new.as_str());
         let mut builder = ListBuilder::default();
         let mut fits = true;
@@ -175,7 +186,7 @@ impl<'a> BaggageMember<'a> {
     /// Returns the decoded value. Bytes that are not UTF-8 become U+FFFD. A `%` without two
     /// hexadecimal digits is kept.
     pub fn value(&self) -> Cow<'a, str> {
-        decode(self.pair().1)
+        percent_decode_str(self.pair().1).decode_utf8_lossy()
     }
 
     /// Returns the properties as they are sent, without the first semicolon. The text is empty if
@@ -248,45 +259,4 @@ fn is_token(text: &[u8]) -> bool {
 /// Checks for a byte that is allowed in a value: visible ASCII except `"`, `,`, `;` and `\`.
 const fn is_octet(byte: u8) -> bool {
     matches!(byte, b'!'..=b'~') && !matches!(byte, b'"' | b',' | b';' | b'\\')
-}
-
-fn encode(value: &str) -> String {
-    let mut encoded = String::with_capacity(value.len());
-    for byte in value.bytes() {
-        if is_octet(byte) && byte != b'%' {
-            encoded.push(char::from(byte));
-        } else {
-            let digits = [byte >> 4, byte & 0xf].map(|half| char::from_digit(half.into(), 16));
-            encoded.push('%');
-            encoded.extend(
-                digits
-                    .into_iter()
-                    .flatten()
-                    .map(|digit| digit.to_ascii_uppercase()),
-            );
-        }
-    }
-    encoded
-}
-
-fn decode(value: &str) -> Cow<'_, str> {
-    if !value.contains('%') {
-        return Cow::Borrowed(value);
-    }
-    let mut octets = Vec::with_capacity(value.len());
-    let mut rest = value.as_bytes();
-    while let [byte, after @ ..] = rest {
-        let escaped = after.split_first_chunk().filter(|_| *byte == b'%');
-        let escaped = escaped.and_then(|(digits, after)| Some((decode_hex_pair(*digits)?, after)));
-        let (octet, after) = escaped.unwrap_or((*byte, after));
-        octets.push(octet);
-        rest = after;
-    }
-    Cow::Owned(String::from_utf8_lossy(&octets).into_owned())
-}
-
-/// Decodes two hexadecimal digits in either case.
-fn decode_hex_pair(digits: [u8; 2]) -> Option<u8> {
-    let [high, low] = digits.map(|digit| char::from(digit).to_digit(16));
-    u8::try_from((high? << 4) | low?).ok()
 }

@@ -183,9 +183,13 @@ fn has_valid_checksum(index: usize, slot: &[u8]) -> bool {
     u32::from_le_bytes(read_bytes(slot, 0)) == checksum(index, slot)
 }
 
+/// Returns the CRC-32 of IEEE 802.3, which detects every error burst of up to 32 bits.
 fn checksum(index: usize, slot: &[u8]) -> u32 {
     let index = u8::try_from(index).unwrap_or(u8::MAX);
-    crc32([index].into_iter().chain(slot.iter().skip(4).copied()))
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(&[index]);
+    hasher.update(slot.get(4..).unwrap_or_default());
+    hasher.finalize()
 }
 
 /// The caller checks the length. Bytes that do not fit would be dropped.
@@ -207,24 +211,6 @@ fn read_bytes<const N: usize>(slot: &[u8], at: usize) -> [u8; N] {
 fn byte(slot: &[u8], at: usize) -> u8 {
     let [byte] = read_bytes(slot, at);
     byte
-}
-
-/// Returns the CRC-32 of `bytes`, as in IEEE 802.3. It detects every error burst of up to 32 bits.
-/// It needs no table, because it runs once for each term, over 64
-/// bytes.
-fn crc32(bytes: impl IntoIterator<Item = u8>) -> u32 {
-    let mut remainder = u32::MAX;
-    for byte in bytes {
-        remainder ^= u32::from(byte);
-        for _ in 0..8 {
-            let carry = remainder & 1;
-            remainder >>= 1u32;
-            if carry == 1 {
-                remainder ^= 0xEDB8_8320;
-            }
-        }
-    }
-    !remainder
 }
 
 #[cfg(test)]

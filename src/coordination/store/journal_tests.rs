@@ -229,11 +229,11 @@ fn file_format_is_stable() {
 
 #[test]
 fn checksum_matches_the_standard_check_values() {
+    // The sum covers the index, and the bytes behind the slot's own sum.
     assert_eq!(
-        crc32(*b"123456789"),
+        checksum(b'1'.into(), b"----23456789"),
         0xCBF4_3926,
         "the check value of CRC-32/ISO-HDLC"
     );
-    assert_eq!(crc32([]), 0);
-    assert_eq!(crc32([0]), 0xD202_EF8D);
+    assert_eq!(checksum(0, &[]), 0xD202_EF8D);
 }

@@ -2,7 +2,6 @@
 
 mod capacity;
 mod config;
-mod hash;
 mod index;
 mod listener;
 #[cfg(all(test, mainstay_loom))]

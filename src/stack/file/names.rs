@@ -33,48 +33,14 @@ fn nearest_within<'a>(
     let length = typed.chars().count();
     let (distance, nearest) = known
         .filter(|name| name.chars().count().abs_diff(length) <= max_edits)
-        .map(|name| (edit_distance(&typed, &name.to_lowercase()), name))
+        .map(|name| (strsim::levenshtein(&typed, &name.to_lowercase()), name))
         .min()?;
     (distance <= max_edits).then_some(nearest)
-}
-
-/// Returns the Levenshtein distance: the number of letters to add, remove or replace to turn `a`
-/// into `b`.
-fn edit_distance(a: &str, b: &str) -> usize {
-    // The distances from the prefix of `a` that was read so far to each prefix of `b`.
-    let mut distances: Vec<usize> = (0..=b.chars().count()).collect();
-    for from in a.chars() {
-        let mut last = distances.first().map_or(0, |first| first.saturating_add(1));
-        let mut next = vec![last];
-        for (to, before) in b.chars().zip(distances.windows(2)) {
-            let &[replaced, removed] = before else { break };
-            let replaced = replaced.saturating_add(usize::from(from != to));
-            last = replaced.min(removed.min(last).saturating_add(1));
-            next.push(last);
-        }
-        distances = next;
-    }
-    distances.last().copied().unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn edit_distance_counts_changed_characters() {
-        for (a, b, changes) in [
-            ("", "", 0),
-            ("", "abc", 3),
-            ("abc", "", 3),
-            ("retry", "retry", 0),
-            ("rety", "retry", 1),
-            ("retires", "retry", 3),
-            ("kitten", "sitting", 3),
-        ] {
-            assert_eq!(edit_distance(a, b), changes, "{a} {b}");
-        }
-    }
 
     #[test]
     fn only_typos_have_a_nearest_name() {

@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
 use std::path::Path;
 
+use encoding_rs::{Encoding, UTF_8};
+
 use super::SettingsError;
 
 /// The largest file, in bytes. A larger one is not a file of settings.
@@ -54,12 +56,10 @@ pub(super) fn copy_within_limit(text: Result<&[u8], &str>) -> Contents {
 /// If the encoding is not known, or if the file was probably not written completely.
 pub(super) fn decode(contents: &Contents) -> Result<String, SettingsError> {
     let bytes = contents.as_deref().map_err(SettingsError::unreadable)?;
-    let text = match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        [0xEF, 0xBB, 0xBF, rest @ ..] => utf8(rest)?,
-        _ => utf8(bytes)?,
-    };
+    let (text, encoding, has_errors) = UTF_8.decode(bytes);
+    if has_errors {
+        return Err(decoding_error(&text, encoding));
+    }
     if let Some((before, _)) = text.split_once('\0') {
         let why = "there is a NUL character: the file was not written completely, or it is UTF-16 \
                    without a byte-order mark; save it again as UTF-8";
@@ -75,7 +75,7 @@ pub(super) fn decode(contents: &Contents) -> Result<String, SettingsError> {
     Ok(if has_only_cr {
         text.replace('\r', "\n")
     } else {
-        text
+        text.into_owned()
     })
 }
 
@@ -97,23 +97,18 @@ pub(super) fn check_end(text: &str, last: &str) -> Result<(), SettingsError> {
     Ok(())
 }
 
-fn utf8(bytes: &[u8]) -> Result<String, SettingsError> {
-    std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
-        let valid = bytes.get(..error.valid_up_to()).unwrap_or_default();
-        let why = "this character is not UTF-8, perhaps because the file has a Windows code page; \
-                   save it as UTF-8";
-        SettingsError::unreadable(why).with_position(&String::from_utf8_lossy(valid))
-    })
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, SettingsError> {
-    let pairs = bytes.chunks(2).map(<[u8; 2]>::try_from);
-    let units: Result<Vec<_>, _> = pairs.map(|pair| pair.map(unit)).collect();
-    let text = units.ok().and_then(|units| String::from_utf16(&units).ok());
-    text.ok_or_else(|| {
+/// `text` has a replacement character in place of each invalid sequence of bytes.
+fn decoding_error(text: &str, encoding: &'static Encoding) -> SettingsError {
+    if encoding != UTF_8 {
         let why = "the file is UTF-16, but was not written completely; save it again as UTF-8";
-        SettingsError::unreadable(why)
-    })
+        return SettingsError::unreadable(why);
+    }
+    let why = "this character is not UTF-8, perhaps because the file has a Windows code page; \
+               save it as UTF-8";
+    let (before, _) = text
+        .split_once(char::REPLACEMENT_CHARACTER)
+        .unwrap_or_default();
+    SettingsError::unreadable(why).with_position(before)
 }
 
 #[cfg(test)]
