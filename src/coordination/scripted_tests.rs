@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::protocol::{Acceptor, Answer, Event, Message, Proposer, Reply};
 use super::*;
 
 const TTL: Duration = Duration::from_secs(10);

@@ -4,10 +4,10 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::coordination::{
-    Accept, Accepted, AcceptorId, Ballot, FencingToken, Live, Message, Nack, NodeId, Owner,
-    Prepare, Promise, Release, Reply, TimingConfig,
+use crate::coordination::protocol::{
+    Accept, Accepted, Ballot, Live, Message, Nack, Prepare, Promise, Release, Reply,
 };
+use crate::coordination::{AcceptorId, FencingToken, NodeId, Owner, TimingConfig};
 
 fn ballot(counter: u64, incarnation: u128) -> Ballot {
     let owner = Owner {

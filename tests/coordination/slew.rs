@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use mainstay::coordination::protocol::{Acceptor, Answer, Event, Message, Proposer};
 use mainstay::coordination::{
-    Acceptor, AcceptorId, Answer, Event, Incarnation, Members, MembersConfig, Message, Moment,
-    NodeId, Owner, Proposer, Timing, TimingConfig,
+    AcceptorId, Incarnation, Members, MembersConfig, Moment, NodeId, Owner, Timing, TimingConfig,
 };
 
 /// chrony's default `maxslewrate`, 83333.333 ppm.
@@ -73,7 +73,11 @@ struct Acceptors {
 }
 
 impl Acceptors {
-    fn ask(&mut self, message: Message, time: Duration) -> Vec<mainstay::coordination::Reply> {
+    fn ask(
+        &mut self,
+        message: Message,
+        time: Duration,
+    ) -> Vec<mainstay::coordination::protocol::Reply> {
         let now = shown(time, self.rate);
         let answer = |acceptor: &mut Acceptor| match acceptor.handle(message, now) {
             Answer::Silence => None,

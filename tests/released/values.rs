@@ -6,18 +6,21 @@ use std::time::Duration;
 
 use mainstay::breaker::{BreakerConfig, Cancelled, OnPushback, Window};
 use mainstay::bulkhead::{BulkheadConfig, Order};
+use mainstay::coordination::protocol::{
+    Accept, Accepted, Ask, Ballot, Live, Message, Nack, Prepare, Promise, Release, Reply,
+};
 use mainstay::coordination::{
-    Accept, Accepted, AcceptorId, Ask, Ballot, FencingToken, Incarnation, LeaderConfig,
-    LeaseRequest, LeaseResponse, Live, Message, Nack, NodeId, Owner, Prepare, Promise, Release,
-    Reply, TimingConfig,
+    AcceptorId, FencingToken, Incarnation, LeaderConfig, LeaseRequest, LeaseResponse, NodeId,
+    Owner, TimingConfig,
 };
 use mainstay::deadline::{DeadlineClientConfig, DeadlineServerConfig, Expired};
 use mainstay::http::BodyTimeoutConfig;
 use mainstay::idempotency::{
-    Duplicates, IdempotencyConfig, MemoryStoreConfig, OnError, OnLapse, StoreDown,
+    Duplicates, IdempotencyConfig, MemoryStoreConfig, OnError, OnLeaseExpired, StoreDown,
 };
 use mainstay::retry::{
-    ConcurrencyConfig, Jitter, Nested, RetryConfig, ThrottleConfig, TokenConfig, WindowedConfig,
+    ConcurrencyConfig, Jitter, Nested, RetryConfig, ThrottleBudgetConfig, TokenConfig,
+    WindowedConfig,
 };
 use mainstay::timeout::TimeoutConfig;
 use mainstay::{Name, Ratio};
@@ -79,7 +82,7 @@ pub(crate) fn settings(to: &mut impl Visit) {
         .ceiling(2002 * MILLI)
         .retention(2003 * MILLI)
         .store_timeout(2 * MILLI)
-        .on_lapse(OnLapse::TakeOver)
+        .on_lapse(OnLeaseExpired::TakeOver)
         .store_down(StoreDown::Run)
         .strict_finish(true)
         .duplicates(Duplicates::Wait { max: 3 * MILLI })
@@ -114,7 +117,7 @@ fn retries(to: &mut impl Visit) {
     to.visit("windowed_budget", windowed.window(3 * MILLI));
     let concurrency = ConcurrencyConfig::default().ratio(percent(7));
     to.visit("concurrency_budget", concurrency.minimum(2));
-    let throttle = ThrottleConfig::default().tokens_max(2);
+    let throttle = ThrottleBudgetConfig::default().tokens_max(2);
     to.visit("throttle_budget", throttle.token_ratio(percent(7)));
 }
 
@@ -142,7 +145,10 @@ pub(crate) fn choices(to: &mut impl Visit) {
     let duplicates = vec![Duplicates::Refuse, Duplicates::Wait { max: MILLI }];
     to.visit("duplicates", duplicates);
     to.visit("store_down", vec![StoreDown::Refuse, StoreDown::Run]);
-    to.visit("on_lapse", vec![OnLapse::Indeterminate, OnLapse::TakeOver]);
+    to.visit(
+        "on_lapse",
+        vec![OnLeaseExpired::Indeterminate, OnLeaseExpired::TakeOver],
+    );
     let errors = [OnError::Tombstone, OnError::Release, OnError::Unknown];
     to.visit("on_error", errors.to_vec());
     to.visit("ratio", vec![Ratio::ZERO, percent(33), Ratio::ONE]);

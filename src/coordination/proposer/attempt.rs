@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use crate::coordination::members::Votes;
-use crate::coordination::{
-    Accept, Ballot, FencingToken, Live, Message, Moment, Nack, Prepare, Timing,
-};
+use crate::coordination::protocol::{Accept, Ballot, Live, Message, Nack, Prepare};
+use crate::coordination::{FencingToken, Moment, Timing};
 
 use super::event::{Abandoned, Grant};
 use super::state::MAX_COUNTER;

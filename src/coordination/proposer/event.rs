@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use crate::coordination::{FencingToken, Message, Moment, Owner, Timing};
+use crate::coordination::protocol::Message;
+use crate::coordination::{FencingToken, Moment, Owner, Timing};
 
 /// The result of a call to the proposer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -18,11 +18,11 @@
 use std::time::Duration;
 
 use crate::coordination::members::Votes;
-use crate::coordination::timing::{divide, random_part};
-use crate::coordination::{
-    Accepted, Ballot, FencingToken, Live, Members, Message, Moment, Nack, Owner, Promise, Release,
-    Reply, Timing,
+use crate::coordination::protocol::{
+    Accepted, Ballot, Live, Message, Nack, Promise, Release, Reply,
 };
+use crate::coordination::timing::{divide, random_part};
+use crate::coordination::{FencingToken, Members, Moment, Owner, Timing};
 
 use super::attempt::{Attempt, HeldLease, Phase};
 use super::event::{Abandoned, Event, Grant, Step};

@@ -7,9 +7,12 @@ mod split;
 use std::time::Duration;
 
 use super::{state::MAX_COUNTER, *};
+use crate::coordination::protocol::{
+    Accept, Accepted, Ballot, Live, Message, Nack, Prepare, Promise, Release, Reply,
+};
 use crate::coordination::{
-    Accept, Accepted, AcceptorId, Ballot, FencingToken, Incarnation, Live, Members, MembersConfig,
-    Message, Moment, Nack, NodeId, Owner, Prepare, Promise, Release, Reply, Timing, TimingConfig,
+    AcceptorId, FencingToken, Incarnation, Members, MembersConfig, Moment, NodeId, Owner, Timing,
+    TimingConfig,
 };
 
 impl Proposer {

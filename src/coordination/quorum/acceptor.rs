@@ -8,7 +8,8 @@ use std::task::{Context, Poll};
 use tokio::sync::Mutex;
 use tower::Service;
 
-use crate::coordination::{Acceptor, AcceptorId, Clock, Timing, TokenStore};
+use crate::coordination::protocol::Acceptor;
+use crate::coordination::{AcceptorId, Clock, Timing, TokenStore};
 use crate::telemetry::Labels;
 use crate::value::Name;
 

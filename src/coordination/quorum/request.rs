@@ -4,7 +4,8 @@ use std::error::Error as StdError;
 use std::fmt;
 use std::time::Duration;
 
-use crate::coordination::{AcceptorId, Answer, Ballot, Message, Reply, StoreError};
+use crate::coordination::protocol::{Answer, Ballot, Message, Reply};
+use crate::coordination::{AcceptorId, StoreError};
 use crate::value::Name;
 
 /// A request from a node to an acceptor.
@@ -49,8 +50,8 @@ pub enum LeaseResponse {
     /// and to a wait that timed out. It is not a failure, so layers around the transport should not
     /// count it as one.
     Silence,
-    /// The reply to a [`Prepare`](crate::coordination::Prepare) or an
-    /// [`Accept`](crate::coordination::Accept).
+    /// The reply to a [`Prepare`](crate::coordination::protocol::Prepare) or an
+    /// [`Accept`](crate::coordination::protocol::Accept).
     Reply(Reply),
     /// The response to [`Ask::Wait`]: there is no active lease. This is a hint, and safety never
     /// depends on it.

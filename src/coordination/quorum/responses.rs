@@ -2,7 +2,8 @@
 
 use crate::coordination::lease::{Diagnosis, NoMajority};
 use crate::coordination::members::Votes;
-use crate::coordination::{AcceptorId, Members, Proposer, Reply};
+use crate::coordination::protocol::{Proposer, Reply};
+use crate::coordination::{AcceptorId, Members};
 
 use super::LeaseResponse;
 use super::clients::Cause;

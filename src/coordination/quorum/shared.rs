@@ -10,7 +10,8 @@ use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore, watch};
 use tokio::time::timeout;
 
 use crate::coordination::acceptor::LeaseStatus;
-use crate::coordination::{Acceptor, Answer, Clock, Message, StoreError, TokenStore};
+use crate::coordination::protocol::{Acceptor, Answer, Message};
+use crate::coordination::{Clock, StoreError, TokenStore};
 use crate::telemetry::{Causes, Gauge, Labels, warning};
 use crate::value::Name;
 

@@ -1,8 +1,7 @@
 //! An acceptor with its disk.
 
-use crate::coordination::{
-    Acceptor, AcceptorId, Answer, Message, Moment, Prepare, Reply, TokenRecord,
-};
+use crate::coordination::protocol::{Acceptor, Answer, Message, Prepare, Reply};
+use crate::coordination::{AcceptorId, Moment, TokenRecord};
 use crate::test_util::simulator::{Birth, Context, Input, Store};
 
 use super::member::{Member, NodeMessage, Report};

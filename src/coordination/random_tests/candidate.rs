@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use crate::coordination::protocol::{
+    Ballot, Due, Event, Message, Prepare, Proposer, Reply, Step, Tenure,
+};
 use crate::coordination::{
-    Abandoned, Ballot, Due, Event, FencingToken, Incarnation, Members, Message, Moment, NodeId,
-    Owner, Prepare, Proposer, Reply, Step, Tenure, Timing, TokenRecord,
+    Abandoned, FencingToken, Incarnation, Members, Moment, NodeId, Owner, Timing, TokenRecord,
 };
 use crate::test_util::simulator::{Birth, Context, Input};
 

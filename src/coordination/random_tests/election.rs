@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::AddAssign;
 use std::time::Duration;
 
+use crate::coordination::protocol::{Ballot, Event};
 use crate::coordination::{
-    AcceptorId, Ballot, Event, FencingToken, Grant, Members, MembersConfig, Moment, TokenRecord,
+    AcceptorId, FencingToken, Grant, Members, MembersConfig, Moment, TokenRecord,
 };
 use crate::test_util::simulator::{Birth, Cluster, Options, Store, View};
 

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use crate::coordination::{
-    Accepted, Ballot, Event, FencingToken, Message, Moment, Prepare, Reply, TokenRecord,
-};
+use crate::coordination::protocol::{Accepted, Ballot, Event, Message, Prepare, Reply};
+use crate::coordination::{FencingToken, Moment, TokenRecord};
 use crate::test_util::simulator::{Context, Input, Machine};
 
 use super::acceptor_node::AcceptorNode;

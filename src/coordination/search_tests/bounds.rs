@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use crate::coordination::protocol::Proposer;
 use crate::coordination::{
-    AcceptorId, Incarnation, Members, MembersConfig, Moment, NodeId, Owner, Proposer, Timing,
-    TimingConfig,
+    AcceptorId, Incarnation, Members, MembersConfig, Moment, NodeId, Owner, Timing, TimingConfig,
 };
 
 /// The number of acceptors. Any two of them are a majority.

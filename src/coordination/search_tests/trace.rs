@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::coordination::{Ballot, Message, Reply};
+use crate::coordination::protocol::{Ballot, Message, Reply};
 
 use super::bounds::INCARNATION_LIMIT;
 use super::branch::Action;

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use crate::coordination::acceptor::AcceptorKey;
 use crate::coordination::proposer::{ProposerKey, ReplyKind};
-use crate::coordination::{
-    Accept, Accepted, Acceptor, AcceptorId, Answer, Ballot, Event, FencingToken, Live, Message,
-    Moment, Nack, Promise, Proposer, Reply, Step, TokenRecord,
+use crate::coordination::protocol::{
+    Accept, Accepted, Acceptor, Answer, Ballot, Event, Live, Message, Nack, Promise, Proposer,
+    Reply, Step,
 };
+use crate::coordination::{AcceptorId, FencingToken, Moment, TokenRecord};
 
 use super::bounds::{ACCEPTORS, Bounds, EPOCH, INCARNATION_LIMIT, STEP};
 use super::interner::{Interner, Map};

@@ -2,8 +2,8 @@
 
 use std::hash::{Hash, Hasher};
 
-use crate::coordination::Reply;
 use crate::coordination::proposer::ReplyKind;
+use crate::coordination::protocol::Reply;
 
 use super::bounds::{ACCEPTORS, NODES, UNLIMITED};
 use super::branch::{Action, Branch, Burst};
