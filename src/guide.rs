@@ -143,7 +143,6 @@
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
-    doc = "[upgrading.md]: crate::guide::upgrading",
     doc = ""
 )]
 #![cfg_attr(doc, doc = include_str!("../docs/README.md"))]
@@ -400,40 +399,151 @@ pub mod caching {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[benchmarks.md]: crate::guide::benchmarks",
+    doc = "[README.md]: crate",
+    doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
+    doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
+    doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
+    doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
+    doc = "[batch-mode.md#the-settings]: crate::guide::batch_mode#the-settings",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
-    doc = "[consumers.md]: crate::guide::consumers",
+    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    doc = "[caching.md]: crate::guide::caching",
+    doc = "[caching.md#any-request-and-any-result]: crate::guide::caching#any-request-and-any-result",
+    doc = "[caching.md#gateways]: crate::guide::caching#gateways",
+    doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
+    doc = "[consumers.md#a-rabbitmq-consumer]: crate::guide::consumers#a-rabbitmq-consumer",
+    doc = "[consumers.md#an-existing-queue]: crate::guide::consumers#an-existing-queue",
+    doc = "[consumers.md#the-rules]: crate::guide::consumers#the-rules",
+    doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
+    doc = "[coordination.md#how-it-works]: crate::guide::coordination#how-it-works",
+    doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
     doc = "[databases.md]: crate::guide::databases",
-    doc = "[examples/README.md]: crate::guide::elsewhere#examples-readme-md",
-    doc = "[frameworks.md]: crate::guide::frameworks",
+    doc = "[databases.md#the-rules]: crate::guide::databases#the-rules",
+    doc = "[databases.md#with-deadpool-postgres]: crate::guide::databases#with-deadpool-postgres",
+    doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
+    doc = "[degradation.md#a-second-service]: crate::guide::degradation#a-second-service",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/README.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html"
+    ),
+    doc = "[etcd/README.md]: crate::guide::elsewhere#stores-etcd-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/README.md#fenced-writes]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html#fenced-writes"
+    ),
+    doc = "[etcd/README.md#fenced-writes]: crate::guide::elsewhere#stores-etcd-readme-md",
+    doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
+    doc = "[examples/gateway.rs]: crate::guide::elsewhere#examples-gateway-rs",
+    doc = "[examples/grpc/src/server.rs]: crate::guide::elsewhere#examples-grpc-src-server-rs",
+    doc = "[examples/leader_folder.rs]: crate::guide::elsewhere#examples-leader_folder-rs",
+    doc = "[examples/orders/README.md]: crate::guide::elsewhere#examples-orders-readme-md",
+    doc = "[features.md#one-copy-of-metrics]: crate::guide::features#one-copy-of-metrics",
+    doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
+    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
+    doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
+    doc = "[grpc.md#a-client]: crate::guide::grpc#a-client",
+    doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
+    doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
+    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
+    doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
+    doc = "[grpc.md#your-own-codes-for-rejections]: crate::guide::grpc#your-own-codes-for-rejections",
+    doc = "[idempotency.md#a-handler-that-calls-another-service]: crate::guide::idempotency#a-handler-that-calls-another-service",
+    doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
+    doc = "[idempotency.md#limits-of-idempotency-keys]: crate::guide::idempotency#limits-of-idempotency-keys",
+    doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
+    doc = "[idempotency.md#your-other-middleware]: crate::guide::idempotency#your-other-middleware",
+    cfg_attr(
+        docsrs,
+        doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
+    ),
+    doc = "[kubernetes/README.md]: crate::guide::elsewhere#stores-kubernetes-readme-md",
+    doc = "[layers.md]: crate::guide::layers",
+    doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
+    cfg_attr(
+        not(feature = "chaos"),
+        doc = "[mainstay::chaos]: crate::guide::features"
+    ),
+    doc = "[mainstay::chaos]: crate::chaos",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination::QuorumLease]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination::QuorumLease]: crate::coordination::QuorumLease",
+    cfg_attr(
+        not(feature = "switch"),
+        doc = "[mainstay::switch]: crate::guide::features"
+    ),
+    doc = "[mainstay::switch]: crate::switch",
+    doc = "[migrating.md]: crate::guide::migrating",
     doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
     doc = "[operations.md#from-a-symptom-to-its-cause]: crate::guide::operations#from-a-symptom-to-its-cause",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
-    doc = "[operations.md#warnings-about-the-set-up]: crate::guide::operations#warnings-about-the-set-up",
+    doc = "[operations.md#metrics]: crate::guide::operations#metrics",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html"
+    ),
+    doc = "[postgres/README.md]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#a-job-on-one-replica]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#a-job-on-one-replica"
+    ),
+    doc = "[postgres/README.md#a-job-on-one-replica]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
+    ),
+    doc = "[postgres/README.md#production-set-up]: crate::guide::elsewhere#stores-postgres-readme-md",
     cfg_attr(
         docsrs,
         doc = "[postgres/README.md#tenants]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#tenants"
     ),
     doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/operations.md#logical-replication]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/operations/index.html#logical-replication"
+    ),
+    doc = "[postgres/operations.md#logical-replication]: crate::guide::elsewhere#stores-postgres-docs-operations-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/outbox.md#guarantees]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/index.html#guarantees"
+    ),
+    doc = "[postgres/outbox.md#guarantees]: crate::guide::elsewhere#stores-postgres-docs-outbox-md",
+    doc = "[recipes.md#a-new-token-after-a-401]: crate::guide::recipes#a-new-token-after-a-401",
+    doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
+    doc = "[recipes.md#no-retry-for-one-request]: crate::guide::recipes#no-retry-for-one-request",
+    cfg_attr(
+        docsrs,
+        doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
+    ),
+    doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[redis/README.md#a-cluster]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#a-cluster"
+    ),
+    doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
     doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
+    cfg_attr(
+        docsrs,
+        doc = "[saga/README.md]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html"
+    ),
+    doc = "[saga/README.md]: crate::guide::elsewhere#crates-saga-readme-md",
+    cfg_attr(
+        docsrs,
+        doc = "[saga/README.md#participants]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html#participants"
+    ),
+    doc = "[saga/README.md#participants]: crate::guide::elsewhere#crates-saga-readme-md",
     doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
+    doc = "[sdks.md]: crate::guide::sdks",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
+    doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
+    doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
     doc = "[stability.md]: crate::guide::stability",
-    doc = "[testing.md#a-leader-lock]: crate::guide::testing#a-leader-lock",
-    doc = "[upgrading.md]: crate::guide::upgrading",
-    doc = "[upgrading.md#changed-samples]: crate::guide::upgrading#changed-samples",
-    doc = "[upgrading.md#defaults-before-011]: crate::guide::upgrading#defaults-before-011",
-    doc = "[upgrading.md#defaults-before-012]: crate::guide::upgrading#defaults-before-012",
-    doc = "[upgrading.md#from-0113]: crate::guide::upgrading#from-0113",
-    doc = "[upgrading.md#from-0114]: crate::guide::upgrading#from-0114",
-    doc = "[upgrading.md#from-0115]: crate::guide::upgrading#from-0115",
-    doc = "[upgrading.md#from-0116]: crate::guide::upgrading#from-0116",
-    doc = "[upgrading.md#from-0117]: crate::guide::upgrading#from-0117",
-    doc = "[upgrading.md#from-0118]: crate::guide::upgrading#from-0118",
-    doc = "[upgrading.md#from-0119]: crate::guide::upgrading#from-0119",
-    doc = "[upgrading.md#from-0120]: crate::guide::upgrading#from-0120",
-    doc = "[upgrading.md#from-0121]: crate::guide::upgrading#from-0121",
+    doc = "[stacks.toml]: crate::guide::stack_settings",
+    doc = "[status.md]: crate::guide::status",
+    doc = "[tracing.md]: crate::guide::tracing",
+    doc = "[tracing.md#how-do-i]: crate::guide::tracing#how-do-i",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
@@ -781,7 +891,6 @@ pub mod features {}
     doc = "[tracing.md#when-to-use-it]: crate::guide::tracing#when-to-use-it",
     doc = "[tracing.md#with-tonic]: crate::guide::tracing#with-tonic",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
-    doc = "[upgrading.md#from-0120]: crate::guide::upgrading#from-0120",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/first-steps.md"))]
@@ -923,7 +1032,6 @@ pub mod grpc {}
     doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
-    doc = "[upgrading.md#from-0120]: crate::guide::upgrading#from-0120",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/idempotency.md"))]
@@ -1270,16 +1378,7 @@ pub mod sdks {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[CHANGELOG.md]: crate::guide::changelog",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/README.md#tenants]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#tenants"
-    ),
-    doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
-    doc = "[upgrading.md]: crate::guide::upgrading",
-    doc = "[upgrading.md#from-0119]: crate::guide::upgrading#from-0119",
-    doc = "[upgrading.md#from-0120]: crate::guide::upgrading#from-0120",
-    doc = "[upgrading.md#from-0121]: crate::guide::upgrading#from-0121",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../SECURITY.md"))]
@@ -1327,7 +1426,6 @@ pub mod servers {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[CHANGELOG.md]: crate::guide::changelog",
-    doc = "[upgrading.md]: crate::guide::upgrading",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/stability.md"))]
@@ -1470,174 +1568,6 @@ pub mod tracing {}
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/troubleshooting.md"))]
 pub mod troubleshooting {}
-
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[CHANGELOG.md]: crate::guide::changelog",
-    doc = "[README.md]: crate",
-    doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
-    doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
-    doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
-    doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
-    doc = "[batch-mode.md#the-settings]: crate::guide::batch_mode#the-settings",
-    doc = "[batching.md]: crate::guide::batching",
-    doc = "[breaker.md]: crate::guide::breaker",
-    doc = "[breaker.md#a-timeout-of-your-own]: crate::guide::breaker#a-timeout-of-your-own",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
-    doc = "[caching.md]: crate::guide::caching",
-    doc = "[caching.md#any-request-and-any-result]: crate::guide::caching#any-request-and-any-result",
-    doc = "[caching.md#gateways]: crate::guide::caching#gateways",
-    doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
-    doc = "[consumers.md]: crate::guide::consumers",
-    doc = "[consumers.md#a-rabbitmq-consumer]: crate::guide::consumers#a-rabbitmq-consumer",
-    doc = "[consumers.md#an-existing-queue]: crate::guide::consumers#an-existing-queue",
-    doc = "[consumers.md#the-rules]: crate::guide::consumers#the-rules",
-    doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
-    doc = "[coordination.md#how-do-i]: crate::guide::coordination#how-do-i",
-    doc = "[coordination.md#how-it-works]: crate::guide::coordination#how-it-works",
-    doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
-    doc = "[databases.md]: crate::guide::databases",
-    doc = "[databases.md#the-rules]: crate::guide::databases#the-rules",
-    doc = "[databases.md#with-deadpool-postgres]: crate::guide::databases#with-deadpool-postgres",
-    doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
-    doc = "[degradation.md#a-second-service]: crate::guide::degradation#a-second-service",
-    cfg_attr(
-        docsrs,
-        doc = "[etcd/README.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html"
-    ),
-    doc = "[etcd/README.md]: crate::guide::elsewhere#stores-etcd-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[etcd/README.md#fenced-writes]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html#fenced-writes"
-    ),
-    doc = "[etcd/README.md#fenced-writes]: crate::guide::elsewhere#stores-etcd-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[etcd/README.md#keep-alive]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/index.html#keep-alive"
-    ),
-    doc = "[etcd/README.md#keep-alive]: crate::guide::elsewhere#stores-etcd-readme-md",
-    doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
-    doc = "[examples/gateway.rs]: crate::guide::elsewhere#examples-gateway-rs",
-    doc = "[examples/grpc/src/server.rs]: crate::guide::elsewhere#examples-grpc-src-server-rs",
-    doc = "[examples/leader_folder.rs]: crate::guide::elsewhere#examples-leader_folder-rs",
-    doc = "[examples/orders/README.md]: crate::guide::elsewhere#examples-orders-readme-md",
-    doc = "[features.md#one-copy-of-metrics]: crate::guide::features#one-copy-of-metrics",
-    doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
-    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
-    doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
-    doc = "[grpc.md#a-client]: crate::guide::grpc#a-client",
-    doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
-    doc = "[grpc.md#retrying-longer-request-streams]: crate::guide::grpc#retrying-longer-request-streams",
-    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
-    doc = "[grpc.md#your-own-codes]: crate::guide::grpc#your-own-codes",
-    doc = "[grpc.md#your-own-codes-for-rejections]: crate::guide::grpc#your-own-codes-for-rejections",
-    doc = "[idempotency.md#a-handler-that-calls-another-service]: crate::guide::idempotency#a-handler-that-calls-another-service",
-    doc = "[idempotency.md#a-reused-key]: crate::guide::idempotency#a-reused-key",
-    doc = "[idempotency.md#limits-of-idempotency-keys]: crate::guide::idempotency#limits-of-idempotency-keys",
-    doc = "[idempotency.md#rate-limits-and-bulkheads]: crate::guide::idempotency#rate-limits-and-bulkheads",
-    doc = "[idempotency.md#your-other-middleware]: crate::guide::idempotency#your-other-middleware",
-    cfg_attr(
-        docsrs,
-        doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
-    ),
-    doc = "[kubernetes/README.md]: crate::guide::elsewhere#stores-kubernetes-readme-md",
-    doc = "[layers.md]: crate::guide::layers",
-    doc = "[limits.md#a-quota]: crate::guide::limits#a-quota",
-    doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
-    cfg_attr(
-        not(feature = "chaos"),
-        doc = "[mainstay::chaos]: crate::guide::features"
-    ),
-    doc = "[mainstay::chaos]: crate::chaos",
-    cfg_attr(
-        not(feature = "coordination"),
-        doc = "[mainstay::coordination::QuorumLease]: crate::guide::features"
-    ),
-    doc = "[mainstay::coordination::QuorumLease]: crate::coordination::QuorumLease",
-    cfg_attr(
-        not(feature = "switch"),
-        doc = "[mainstay::switch]: crate::guide::features"
-    ),
-    doc = "[mainstay::switch]: crate::switch",
-    doc = "[migrating.md]: crate::guide::migrating",
-    doc = "[migrating.md#towers-layers]: crate::guide::migrating#towers-layers",
-    doc = "[operations.md#after-an-outage]: crate::guide::operations#after-an-outage",
-    doc = "[operations.md#from-a-symptom-to-its-cause]: crate::guide::operations#from-a-symptom-to-its-cause",
-    doc = "[operations.md#logs]: crate::guide::operations#logs",
-    doc = "[operations.md#metrics]: crate::guide::operations#metrics",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/README.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html"
-    ),
-    doc = "[postgres/README.md]: crate::guide::elsewhere#stores-postgres-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/README.md#a-job-on-one-replica]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#a-job-on-one-replica"
-    ),
-    doc = "[postgres/README.md#a-job-on-one-replica]: crate::guide::elsewhere#stores-postgres-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
-    ),
-    doc = "[postgres/README.md#production-set-up]: crate::guide::elsewhere#stores-postgres-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/README.md#tenants]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#tenants"
-    ),
-    doc = "[postgres/README.md#tenants]: crate::guide::elsewhere#stores-postgres-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/operations.md#logical-replication]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/operations/index.html#logical-replication"
-    ),
-    doc = "[postgres/operations.md#logical-replication]: crate::guide::elsewhere#stores-postgres-docs-operations-md",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/outbox.md#guarantees]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/index.html#guarantees"
-    ),
-    doc = "[postgres/outbox.md#guarantees]: crate::guide::elsewhere#stores-postgres-docs-outbox-md",
-    doc = "[recipes.md#a-new-token-after-a-401]: crate::guide::recipes#a-new-token-after-a-401",
-    doc = "[recipes.md#a-server-without-a-proxy]: crate::guide::recipes#a-server-without-a-proxy",
-    doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
-    doc = "[recipes.md#no-retry-for-one-request]: crate::guide::recipes#no-retry-for-one-request",
-    cfg_attr(
-        docsrs,
-        doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
-    ),
-    doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[redis/README.md#a-cluster]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#a-cluster"
-    ),
-    doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
-    doc = "[retry.md#defaults]: crate::guide::retry#defaults",
-    doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
-    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
-    cfg_attr(
-        docsrs,
-        doc = "[saga/README.md]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html"
-    ),
-    doc = "[saga/README.md]: crate::guide::elsewhere#crates-saga-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[saga/README.md#participants]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html#participants"
-    ),
-    doc = "[saga/README.md#participants]: crate::guide::elsewhere#crates-saga-readme-md",
-    doc = "[scatter.md]: crate::guide::scatter",
-    doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
-    doc = "[sdks.md]: crate::guide::sdks",
-    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
-    doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
-    doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
-    doc = "[stacks.toml]: crate::guide::stack_settings",
-    doc = "[status.md]: crate::guide::status",
-    doc = "[tracing.md]: crate::guide::tracing",
-    doc = "[tracing.md#how-do-i]: crate::guide::tracing#how-do-i",
-    doc = "[tracing.md#spans-for-opentelemetry]: crate::guide::tracing#spans-for-opentelemetry",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/upgrading.md"))]
-pub mod upgrading {}
 
 #[doc = "# Every setting of a stack\n```toml"]
 #[cfg_attr(doc, doc = include_str!("../docs/stacks.toml"))]

@@ -357,7 +357,6 @@ async fn get_with_a_boxed_body_bypasses_a_cache_with_a_scope() {
     assert_boxed_body_bypasses::<hyper::Error>().await;
 }
 
-/// The advice of `docs/upgrading.md`.
 #[tokio::test(start_paused = true)]
 async fn content_length_reveals_a_body_of_an_unknown_type() {
     let web = Web::new(private().scope(|_| ""), FRESH);

@@ -167,7 +167,7 @@ async fn cluster_grants_each_key_once() {
     assert_eq!(won.claims, 200);
 }
 
-/// The line of `docs/upgrading.md` for an upgrade from 0.1.7.
+/// The upgrade step of 0.1.8 in `CHANGELOG.md`.
 #[tokio::test]
 async fn upgrade_step_opens_a_cluster() -> redis::RedisResult<()> {
     fn has_auto_traits(_: &(impl Send + Sync + Unpin + UnwindSafe + RefUnwindSafe)) {}

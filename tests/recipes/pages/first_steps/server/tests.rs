@@ -85,7 +85,7 @@ fn each_user_has_its_own_scope() {
     assert_ne!(scope_of("acme"), scope_of("other"));
 }
 
-/// The step for the scope in "From 0.1.20" of `docs/upgrading.md`.
+/// The upgrade step of 0.1.21 in `CHANGELOG.md` for the scope.
 #[tokio::test(start_paused = true)]
 async fn company_in_the_scope_ends_the_leak_and_runs_once_more() {
     #[derive(Clone)]
@@ -98,7 +98,7 @@ async fn company_in_the_scope_ends_the_leak_and_runs_once_more() {
         Some(format!("{} {company} {user}", uri.path()))
     }
     let line = r#"`format!("{} {company} {user}", uri.path())`"#;
-    assert!(include_str!("../../../../../docs/upgrading.md").contains(line));
+    assert!(include_str!("../../../../../CHANGELOG.md").contains(line));
 
     let (log, _default) = log();
     let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
