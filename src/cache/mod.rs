@@ -125,7 +125,8 @@
 //! and then the least recently used ones.
 //!
 //! A `shared` cache remembers for up to 1,024 written URLs that their responses were personal. If
-//! it has forgotten such a URL, the next calls of all users wait for one fetch.
+//! it has forgotten such a URL, the next calls of all users wait for one fetch. If a write makes
+//! such a URL public, its first simultaneous readers each fetch it.
 //!
 //! Each running fetch buffers up to `body_max`, which does not count toward `capacity`. With the
 //! defaults, that is up to 1,000 fetches of 1 MiB. Lower `fetches_max` or `body_max` to bound that.
