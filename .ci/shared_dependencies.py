@@ -89,7 +89,7 @@ def main() -> None:
         if series(versions[name]) not in known
     ]
     if faults:
-        faults.append("support the new version beside the old one; see docs/decisions/dependencies.md")
+        faults.append("support the new version; see docs/decisions/dependencies.md")
     faults += outdated_middleware(versions)
     if faults:
         sys.exit("\n".join(faults))

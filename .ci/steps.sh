@@ -558,7 +558,7 @@ step_shared-rate() {
     test_others --test rate -- --nocapture three_processes_admit_the_limit
 }
 
-# The recovery tests of the stores, which need idle cores too. Any 42 consecutive seeds pair each fault with each driver.
+# The recovery tests of the stores, which need idle cores too. Any 28 consecutive seeds pair each fault with each driver.
 # Any four have each fault of a cluster.
 step_store-recovery() {
     MAINSTAY_SEED=1000 MAINSTAY_ROUNDS=42 test_others --test store_recovery -- --nocapture --skip=in_a_cluster

@@ -73,9 +73,6 @@ impl<'a> Connection<'a> {
     /// Polls the server for `condition` in one round trip. Returns false only if it certainly does
     /// not hold. The connection must have no open transaction. See [`poller`](crate::poller).
     pub(crate) async fn poll_condition(&mut self, condition: &str) -> Result<bool, Error> {
-        if !self.link().can_poll() {
-            return Ok(true);
-        }
         let poll = self.server.poller.begin(condition, self.server.limit());
         self.is_open = true;
         let digits = self.link().last_text(&poll.sql).await;

@@ -19,9 +19,6 @@ pub enum Error {
     Pool(BoxError),
     /// The server reported an error, or the connection broke.
     Postgres(tokio_postgres::Error),
-    /// As [`Postgres`](Self::Postgres), with a pool or a transaction of `sqlx` 0.8.
-    #[cfg(feature = "sqlx")]
-    Sqlx(sqlx::Error),
     /// The operation did not end within this time. A warning names the longer wait: for a
     /// connection of the pool, or for the server.
     TimedOut(Duration),
@@ -46,13 +43,11 @@ pub enum Error {
     NotMigrated(Box<Self>),
     /// The primary's pool leads to a standby or to a former primary. The closure did not run there.
     NotPrimary,
-    /// A connection was left in a transaction. It is closed, which rolls the transaction back. If
-    /// it came from a pool of `sqlx` 0.8 in that state, the transaction is committed first, and the
-    /// closure does not run.
+    /// A connection was left in a transaction. It is closed, which rolls the transaction back.
     OpenTransaction,
     /// As [`Postgres`](Self::Postgres), with a pool or a transaction of `sqlx` 0.9.
     #[cfg(feature = "sqlx-0_9")]
-    Sqlx0_9(sqlx_0_9::Error),
+    Sqlx0_9(sqlx::Error),
 }
 
 impl Error {
@@ -61,8 +56,6 @@ impl Error {
         match self {
             Self::Pool(_) => "pool",
             Self::Postgres(_) => "postgres",
-            #[cfg(feature = "sqlx")]
-            Self::Sqlx(_) => "postgres",
             #[cfg(feature = "sqlx-0_9")]
             Self::Sqlx0_9(_) => "postgres",
             Self::TimedOut(_) => "timed_out",
@@ -92,12 +85,8 @@ impl Error {
                 let code = error.code().map(SqlState::code);
                 code.is_some_and(|code| code.starts_with(prefix))
             }
-            #[cfg(feature = "sqlx")]
-            Self::Sqlx(sqlx::Error::Database(error)) => {
-                error.code().is_some_and(|code| code.starts_with(prefix))
-            }
             #[cfg(feature = "sqlx-0_9")]
-            Self::Sqlx0_9(sqlx_0_9::Error::Database(error)) => {
+            Self::Sqlx0_9(sqlx::Error::Database(error)) => {
                 error.code().is_some_and(|code| code.starts_with(prefix))
             }
             _ => false,
@@ -130,8 +119,6 @@ impl fmt::Display for Error {
             }
             Self::Pool(_) => f.write_str("the pool returned no connection to PostgreSQL"),
             Self::Postgres(_) => f.write_str("the operation on PostgreSQL failed"),
-            #[cfg(feature = "sqlx")]
-            Self::Sqlx(_) => f.write_str("the operation on PostgreSQL failed"),
             #[cfg(feature = "sqlx-0_9")]
             Self::Sqlx0_9(_) => f.write_str("the operation on PostgreSQL failed"),
             // Without the duration: it differs for each claim, and the layer logs each new text.
@@ -168,8 +155,6 @@ impl StdError for Error {
         match self {
             Self::Pool(source) => Some(&**source),
             Self::Postgres(source) => Some(source),
-            #[cfg(feature = "sqlx")]
-            Self::Sqlx(source) => Some(source),
             #[cfg(feature = "sqlx-0_9")]
             Self::Sqlx0_9(source) => Some(source),
             Self::NotMigrated(source) => Some(source),
@@ -194,16 +179,9 @@ impl From<tokio_postgres::Error> for Error {
     }
 }
 
-#[cfg(feature = "sqlx")]
+#[cfg(feature = "sqlx-0_9")]
 impl From<sqlx::Error> for Error {
     fn from(source: sqlx::Error) -> Self {
-        Self::Sqlx(source)
-    }
-}
-
-#[cfg(feature = "sqlx-0_9")]
-impl From<sqlx_0_9::Error> for Error {
-    fn from(source: sqlx_0_9::Error) -> Self {
         Self::Sqlx0_9(source)
     }
 }

@@ -1,15 +1,11 @@
 //! The page's program for deadpool-postgres, and the same shop in the other set-ups.
 
-use deadpool_postgres_0_15 as deadpool_postgres;
-
 use crate::shop::{Setup, retried_timeout, without_stack};
 
 include!(concat!(env!("OUT_DIR"), "/deadpool-postgres.rs"));
 
 #[expect(dead_code, reason = "only `connect` differs from the page")]
 mod short_wait {
-    use deadpool_postgres_0_15 as deadpool_postgres;
-
     include!(concat!(env!("OUT_DIR"), "/deadpool-postgres-short-wait.rs"));
 
     pub(super) fn open(url: &str) -> (Pool, FunctionStack) {

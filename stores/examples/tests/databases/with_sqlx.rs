@@ -1,15 +1,11 @@
 //! The page's program for sqlx, and the same shop in the other set-ups.
 
-use sqlx_0_9 as sqlx;
-
 use crate::shop::{Setup, retried_timeout, without_stack};
 
 include!(concat!(env!("OUT_DIR"), "/sqlx.rs"));
 
 #[expect(dead_code, reason = "only `connect` differs from the page")]
 mod short_wait {
-    use sqlx_0_9 as sqlx;
-
     include!(concat!(env!("OUT_DIR"), "/sqlx-short-wait.rs"));
 
     pub(super) fn open(url: &str) -> (PgPool, FunctionStack) {

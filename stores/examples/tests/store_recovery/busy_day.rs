@@ -145,15 +145,10 @@ async fn busy_pool_starves_no_call_and_mixes_no_tenants() {
 
 /// Runs a day with each driver and pool size, and returns the violations.
 async fn run_days(servers: &[String; 2], timeouts: Timeouts) -> Vec<String> {
-    use deadpool_postgres::Pool as Pool0_14;
-    use deadpool_postgres_0_15::Pool as Pool0_15;
-
     let mut days = JoinSet::new();
     for size in [1, 3] {
-        days.spawn(Day::<Pool0_14>::new(servers, size, timeouts).run("deadpool 0.14"));
-        days.spawn(Day::<Pool0_15>::new(servers, size, timeouts).run("deadpool 0.15"));
-        days.spawn(Day::<sqlx::PgPool>::new(servers, size, timeouts).run("sqlx 0.8"));
-        days.spawn(Day::<sqlx_0_9::PgPool>::new(servers, size, timeouts).run("sqlx 0.9"));
+        days.spawn(Day::<deadpool_postgres::Pool>::new(servers, size, timeouts).run("deadpool"));
+        days.spawn(Day::<sqlx::PgPool>::new(servers, size, timeouts).run("sqlx"));
     }
     days.join_all().await.concat()
 }

@@ -9,10 +9,8 @@ use crate::redis_cluster::Rejected;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Engine {
-    Deadpool0_14,
-    Deadpool0_15,
-    Sqlx0_8,
-    Sqlx0_9,
+    Deadpool,
+    Sqlx,
     Redis,
     Etcd,
 }
@@ -35,16 +33,9 @@ pub(crate) struct Case {
 }
 
 impl Case {
-    /// Engines and faults take turns, so that any 42 consecutive seeds have each pair.
+    /// Engines and faults take turns, so that any 28 consecutive seeds have each pair.
     pub(crate) fn draw(seed: u64) -> Self {
-        const ENGINES: [Engine; 6] = [
-            Engine::Sqlx0_9,
-            Engine::Deadpool0_15,
-            Engine::Redis,
-            Engine::Sqlx0_8,
-            Engine::Etcd,
-            Engine::Deadpool0_14,
-        ];
+        const ENGINES: [Engine; 4] = [Engine::Sqlx, Engine::Deadpool, Engine::Redis, Engine::Etcd];
         const FAULTS: [Fault; 7] = [
             Fault::Hang,
             Fault::BlackHole,

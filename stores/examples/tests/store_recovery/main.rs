@@ -37,10 +37,8 @@ async fn run(seed: u64) -> (String, Report) {
         scenario,
     } = &Case::draw(seed);
     let report = match engine {
-        Engine::Deadpool0_14 => postgres::run::<deadpool_postgres::Pool>(scenario, uses).await,
-        Engine::Deadpool0_15 => postgres::run::<deadpool_postgres_0_15::Pool>(scenario, uses).await,
-        Engine::Sqlx0_8 => postgres::run::<sqlx::PgPool>(scenario, uses).await,
-        Engine::Sqlx0_9 => postgres::run::<sqlx_0_9::PgPool>(scenario, uses).await,
+        Engine::Deadpool => postgres::run::<deadpool_postgres::Pool>(scenario, uses).await,
+        Engine::Sqlx => postgres::run::<sqlx::PgPool>(scenario, uses).await,
         Engine::Redis => redis::run(scenario).await,
         Engine::Etcd => Box::pin(etcd::run(scenario)).await,
     };

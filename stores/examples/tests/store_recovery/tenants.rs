@@ -30,100 +30,86 @@ fn set_tenant() -> String {
     format!("SET app.tenant = '{}'", tenant.as_deref().unwrap_or("none"))
 }
 
-macro_rules! deadpool {
-    ($deadpool:ident) => {
-        impl TenantPool for $deadpool::Pool {
-            fn with_hooks(url: &str, size: u32) -> Self {
-                let hook = || {
-                    $deadpool::Hook::async_fn(|client, _| {
-                        Box::pin(async {
-                            let set = client.batch_execute(&set_tenant()).await;
-                            set.map_err($deadpool::HookError::Backend)
-                        })
-                    })
-                };
-                Self::builder($deadpool::Manager::new(url.parse().unwrap(), NoTls))
-                    .max_size(size as usize)
-                    .post_create(hook())
-                    .post_recycle(hook())
-                    .build()
-                    .unwrap()
-            }
-
-            fn query(self) -> Seen {
-                Box::pin(async move {
-                    let client = self.get().await?;
-                    Ok(client.query_typed_one(WORK, &[]).await?.get(0))
+impl TenantPool for deadpool_postgres::Pool {
+    fn with_hooks(url: &str, size: u32) -> Self {
+        let hook = || {
+            deadpool_postgres::Hook::async_fn(|client, _| {
+                Box::pin(async {
+                    let set = client.batch_execute(&set_tenant()).await;
+                    set.map_err(deadpool_postgres::HookError::Backend)
                 })
-            }
+            })
+        };
+        Self::builder(deadpool_postgres::Manager::new(url.parse().unwrap(), NoTls))
+            .max_size(size as usize)
+            .post_create(hook())
+            .post_recycle(hook())
+            .build()
+            .unwrap()
+    }
 
-            fn write(servers: Replicas<Self>) -> Seen {
-                Box::pin(async move {
-                    let work = async |client: &mut $deadpool::Object| {
-                        client.query_typed_one(WORK, &[]).await
-                    };
-                    Ok(servers.write(&mut Position::default(), work).await?.get(0))
-                })
-            }
+    fn query(self) -> Seen {
+        Box::pin(async move {
+            let client = self.get().await?;
+            Ok(client.query_typed_one(WORK, &[]).await?.get(0))
+        })
+    }
 
-            fn read(servers: Replicas<Self>) -> Seen {
-                Box::pin(async move {
-                    let work = async |client: &mut $deadpool::Object| {
-                        client.query_typed_one(WORK, &[]).await
-                    };
-                    Ok(servers.read(&mut Position::default(), work).await?.get(0))
-                })
-            }
-        }
-    };
+    fn write(servers: Replicas<Self>) -> Seen {
+        Box::pin(async move {
+            let work = async |client: &mut deadpool_postgres::Object| {
+                client.query_typed_one(WORK, &[]).await
+            };
+            Ok(servers.write(&mut Position::default(), work).await?.get(0))
+        })
+    }
+
+    fn read(servers: Replicas<Self>) -> Seen {
+        Box::pin(async move {
+            let work = async |client: &mut deadpool_postgres::Object| {
+                client.query_typed_one(WORK, &[]).await
+            };
+            Ok(servers.read(&mut Position::default(), work).await?.get(0))
+        })
+    }
 }
 
-deadpool!(deadpool_postgres);
-deadpool!(deadpool_postgres_0_15);
-
-macro_rules! sqlx {
-    ($sqlx:ident, $trusted:path) => {
-        impl TenantPool for $sqlx::PgPool {
-            fn with_hooks(url: &str, size: u32) -> Self {
-                async fn set(connection: &mut $sqlx::PgConnection) -> $sqlx::Result<()> {
-                    let sql = set_tenant();
-                    $sqlx::Executor::execute(connection, $trusted(sql.as_str())).await?;
-                    Ok(())
-                }
-                $sqlx::postgres::PgPoolOptions::new()
-                    .max_connections(size)
-                    .after_connect(|connection, _| Box::pin(set(connection)))
-                    .before_acquire(|connection, _| {
-                        Box::pin(async { set(connection).await.map(|()| true) })
-                    })
-                    .connect_lazy(url)
-                    .unwrap()
-            }
-
-            fn query(self) -> Seen {
-                Box::pin(async move { Ok($sqlx::query_scalar(WORK).fetch_one(&self).await?) })
-            }
-
-            fn write(servers: Replicas<Self>) -> Seen {
-                Box::pin(async move {
-                    let work = async |connection: &mut $sqlx::PgConnection| {
-                        $sqlx::query_scalar(WORK).fetch_one(connection).await
-                    };
-                    Ok(servers.write(&mut Position::default(), work).await?)
-                })
-            }
-
-            fn read(servers: Replicas<Self>) -> Seen {
-                Box::pin(async move {
-                    let work = async |connection: &mut $sqlx::PgConnection| {
-                        $sqlx::query_scalar(WORK).fetch_one(connection).await
-                    };
-                    Ok(servers.read(&mut Position::default(), work).await?)
-                })
-            }
+impl TenantPool for sqlx::PgPool {
+    fn with_hooks(url: &str, size: u32) -> Self {
+        async fn set(connection: &mut sqlx::PgConnection) -> sqlx::Result<()> {
+            let sql = set_tenant();
+            sqlx::Executor::execute(connection, sqlx::AssertSqlSafe(sql)).await?;
+            Ok(())
         }
-    };
-}
+        sqlx::postgres::PgPoolOptions::new()
+            .max_connections(size)
+            .after_connect(|connection, _| Box::pin(set(connection)))
+            .before_acquire(|connection, _| {
+                Box::pin(async { set(connection).await.map(|()| true) })
+            })
+            .connect_lazy(url)
+            .unwrap()
+    }
 
-sqlx!(sqlx, std::convert::identity);
-sqlx!(sqlx_0_9, sqlx_0_9::AssertSqlSafe);
+    fn query(self) -> Seen {
+        Box::pin(async move { Ok(sqlx::query_scalar(WORK).fetch_one(&self).await?) })
+    }
+
+    fn write(servers: Replicas<Self>) -> Seen {
+        Box::pin(async move {
+            let work = async |connection: &mut sqlx::PgConnection| {
+                sqlx::query_scalar(WORK).fetch_one(connection).await
+            };
+            Ok(servers.write(&mut Position::default(), work).await?)
+        })
+    }
+
+    fn read(servers: Replicas<Self>) -> Seen {
+        Box::pin(async move {
+            let work = async |connection: &mut sqlx::PgConnection| {
+                sqlx::query_scalar(WORK).fetch_one(connection).await
+            };
+            Ok(servers.read(&mut Position::default(), work).await?)
+        })
+    }
+}

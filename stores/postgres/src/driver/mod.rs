@@ -1,14 +1,13 @@
 //! The drivers, behind two traits. All other modules work with any of them.
 
 mod borrower;
+mod deadpool;
 mod health_check;
 mod pool;
 mod reserve;
 mod row;
-#[cfg(feature = "sqlx")]
-pub(crate) mod sqlx_0_8;
 #[cfg(feature = "sqlx-0_9")]
-pub(crate) mod sqlx_0_9;
+pub(crate) mod sqlx;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +32,7 @@ pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED NOT DEFERRABLE";
 
 /// A pool that a [`Database`](crate::Database) can use: any [`Pool`], and with the feature
-/// `sqlx-0_9` or `sqlx` a `sqlx::PgPool`.
+/// `sqlx-0_9` a `sqlx::PgPool`.
 pub trait Driver: sealed::Sealed + Clone + Send + Sync + 'static {}
 
 impl<P: Pool> Driver for P {}
@@ -74,9 +73,6 @@ pub(crate) trait Link: Send + 'static {
     /// Runs statements without parameters, and returns the first column of the last row.
     fn last_text<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>>;
 
-    /// Returns false if the driver may have leaked a transaction, which a failed poll would abort.
-    fn can_poll(&self) -> bool;
-
     /// Runs the parts of `request` in order, and returns the first error.
     fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>>;
 
@@ -89,16 +85,6 @@ pub(crate) trait Link: Send + 'static {
     /// Takes the connection out of its pool, which may then open another. Returns it as the error
     /// if the pool cannot do that.
     fn detach(self: Box<Self>) -> Result<Box<dyn Link>, Box<dyn Link>>;
-}
-
-/// A user's transaction of any version of `sqlx`.
-#[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
-pub(crate) trait SqlxTransaction {
-    /// Runs a statement, and returns its first row.
-    async fn run(&mut self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Row, Error>;
-
-    /// Runs statements without parameters.
-    async fn batch(&mut self, sql: &'static str) -> Result<(), Error>;
 }
 
 /// A statement, with the commands that begin and end its transaction.

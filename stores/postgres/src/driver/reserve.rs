@@ -150,10 +150,6 @@ impl Link for Reserved {
         self.link().last_text(sql)
     }
 
-    fn can_poll(&self) -> bool {
-        self.0.link.as_ref().is_some_and(|link| link.can_poll())
-    }
-
     fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>> {
         self.link().query(request)
     }

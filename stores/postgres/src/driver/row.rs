@@ -8,10 +8,8 @@ use crate::Error;
 #[derive(Debug)]
 pub(crate) enum Row {
     Tokio(tokio_postgres::Row),
-    #[cfg(feature = "sqlx")]
-    Sqlx(sqlx::postgres::PgRow),
     #[cfg(feature = "sqlx-0_9")]
-    Sqlx0_9(sqlx_0_9::postgres::PgRow),
+    Sqlx(sqlx::postgres::PgRow),
 }
 
 impl Row {
@@ -19,10 +17,8 @@ impl Row {
     pub(crate) fn get<'a, T: FromSql<'a>>(&'a self, column: &str) -> Result<T, Error> {
         match self {
             Self::Tokio(row) => Ok(row.try_get(column)?),
-            #[cfg(feature = "sqlx")]
-            Self::Sqlx(row) => Ok(super::sqlx_0_8::decode(row, column)?),
             #[cfg(feature = "sqlx-0_9")]
-            Self::Sqlx0_9(row) => Ok(super::sqlx_0_9::decode(row, column)?),
+            Self::Sqlx(row) => Ok(super::sqlx::decode(row, column)?),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Pools and transactions of `sqlx`. This file is compiled once for each supported version.
+//! Pools and transactions of `sqlx`.
 //!
 //! Both drivers send PostgreSQL's binary format, so values are converted by the same code.
 
@@ -9,22 +9,15 @@ use sqlx::error::BoxDynError;
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::types::Oid;
 use sqlx::postgres::{PgArgumentBuffer, PgRow, PgTypeInfo};
+use sqlx::{AssertSqlSafe, Encode, PgConnection, PgPool, PgTransaction, Postgres};
 use sqlx::{Column as _, ConnectOptions as _, Executor as _, Row as _, ValueRef as _};
-use sqlx::{Encode, PgConnection, PgPool, PgTransaction, Postgres};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tokio_postgres::types::{self, FromSql, Type};
 
-use crate::driver::{
-    Driver, Link, Parameter, RESPONSE_TIMEOUT, Request, Row, Source, SqlxTransaction, Usage,
-};
-use crate::{Error, telemetry};
+use crate::Error;
 
-use super::{AnyRow, LEAKS_TRANSACTIONS, sqlx, statement};
-
-/// Commits a transaction that was already open, and returns a row without columns if there was one.
-/// Its statements have reported success, so they must not depend on the next operation.
-const END_OPEN: &str = "BEGIN; SELECT WHERE now() <> statement_timestamp(); END";
+use super::{Driver, Link, Parameter, RESPONSE_TIMEOUT, Request, Row, Source, Usage};
 
 /// A pool connection. On drop, it returns to the pool, or is closed if it does not respond.
 pub(crate) struct Pooled(Option<PoolConnection<Postgres>>);
@@ -132,14 +125,10 @@ impl Link for Lent {
         })
     }
 
-    fn can_poll(&self) -> bool {
-        !LEAKS_TRANSACTIONS
-    }
-
     fn query<'a>(&'a mut self, request: Request<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>> {
         Box::pin(async move {
             if let Some(before) = request.before {
-                begin(self.connection(), before).await?;
+                self.batch(before).await?;
             }
             let (sql, parameters) = (request.sql, request.parameters);
             let rows = query(self.connection(), sql, parameters, request.is_prepared).await?;
@@ -164,31 +153,19 @@ impl Link for Lent {
     }
 }
 
-impl SqlxTransaction for PgTransaction<'_> {
-    async fn run(&mut self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Row, Error> {
-        let rows = query(self, sql, parameters, false).await?;
-        Ok(rows.into_iter().next().ok_or(sqlx::Error::RowNotFound)?)
-    }
-
-    async fn batch(&mut self, sql: &'static str) -> Result<(), Error> {
-        (&mut **self).execute(sql).await?;
-        Ok(())
-    }
+/// Runs a statement in a user's transaction, and returns its first row.
+pub(crate) async fn first_row(
+    transaction: &mut PgTransaction<'_>,
+    sql: &str,
+    parameters: &[Parameter<'_>],
+) -> Result<Row, Error> {
+    let rows = query(transaction, sql, parameters, false).await?;
+    Ok(rows.into_iter().next().ok_or(sqlx::Error::RowNotFound)?)
 }
 
-/// Runs the commands that begin a transaction. A transaction that the driver may have leaked is
-/// committed first.
-async fn begin(connection: &mut PgConnection, commands: &str) -> Result<(), Error> {
-    if !LEAKS_TRANSACTIONS {
-        connection.execute(statement(commands)).await?;
-        return Ok(());
-    }
-    let batch = format!("{END_OPEN}; {commands}");
-    let rows = connection.fetch_all(statement(&batch)).await?;
-    if rows.iter().any(PgRow::is_empty) {
-        telemetry::found_transaction("is committed");
-    }
-    Ok(())
+/// The only variable parts of our statements are the quoted names of [`Tables`](crate::Tables).
+const fn statement(sql: &str) -> AssertSqlSafe<&str> {
+    AssertSqlSafe(sql)
 }
 
 /// Runs a statement. Behind a pooler, that must be in a transaction: `sqlx` parses and runs it in
@@ -203,10 +180,10 @@ async fn query(
     let values = parameters.iter().map(Value);
     let query = values.fold(query, sqlx::query::Query::bind);
     let rows = connection.fetch_all(query).await?;
-    Ok(rows.into_iter().map(AnyRow).collect())
+    Ok(rows.into_iter().map(Row::Sqlx).collect())
 }
 
-pub(crate) fn decode<'a, T: FromSql<'a>>(row: &'a PgRow, column: &str) -> Result<T, sqlx::Error> {
+pub(super) fn decode<'a, T: FromSql<'a>>(row: &'a PgRow, column: &str) -> Result<T, sqlx::Error> {
     let oid = row.try_column(column)?.type_info().oid();
     let kind = oid.and_then(|oid| Type::from_oid(oid.0));
     let Some(kind) = kind.filter(T::accepts) else {

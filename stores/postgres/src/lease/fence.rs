@@ -78,20 +78,6 @@ impl Fence {
         Ok(())
     }
 
-    /// Does the same as [`check`](Self::check) in a transaction of `sqlx` 0.8.
-    ///
-    /// # Errors
-    /// As [`check`](Self::check).
-    #[cfg(feature = "sqlx")]
-    pub async fn check_sqlx(
-        &self,
-        transaction: &mut sqlx::PgTransaction<'_>,
-        token: FencingToken,
-    ) -> Result<(), Error> {
-        self.check_call(token).guard_sqlx(transaction).await?;
-        Ok(())
-    }
-
     /// Does the same as [`check`](Self::check) in a transaction of `sqlx` 0.9.
     ///
     /// # Errors
@@ -99,7 +85,7 @@ impl Fence {
     #[cfg(feature = "sqlx-0_9")]
     pub async fn check_sqlx_0_9(
         &self,
-        transaction: &mut sqlx_0_9::PgTransaction<'_>,
+        transaction: &mut sqlx::PgTransaction<'_>,
         token: FencingToken,
     ) -> Result<(), Error> {
         self.check_call(token).guard_sqlx(transaction).await?;

@@ -78,21 +78,6 @@ impl<P: Driver> Outbox<P> {
         Ok(id)
     }
 
-    /// Does the same as [`stage`](Self::stage) in a transaction of `sqlx` 0.8.
-    ///
-    /// # Errors
-    /// As [`stage`](Self::stage).
-    #[cfg(feature = "sqlx")]
-    pub async fn stage_sqlx(
-        &self,
-        transaction: &mut sqlx::PgTransaction<'_>,
-        message: Message,
-    ) -> Result<String, Error> {
-        let id = self.call(message).run_sqlx(transaction).await?;
-        self.wake_for(&id);
-        Ok(id)
-    }
-
     /// Does the same as [`stage`](Self::stage) in a transaction of `sqlx` 0.9.
     ///
     /// # Errors
@@ -100,7 +85,7 @@ impl<P: Driver> Outbox<P> {
     #[cfg(feature = "sqlx-0_9")]
     pub async fn stage_sqlx_0_9(
         &self,
-        transaction: &mut sqlx_0_9::PgTransaction<'_>,
+        transaction: &mut sqlx::PgTransaction<'_>,
         message: Message,
     ) -> Result<String, Error> {
         let id = self.call(message).run_sqlx(transaction).await?;

@@ -6,7 +6,7 @@ use tokio_postgres::SimpleQueryMessage;
 use crate::{Borrowed, Driver, Error, Pool};
 
 /// A pool that [`Replicas`](super::Replicas) can use: any [`Pool`], and with the feature
-/// `sqlx-0_9` or `sqlx` a `sqlx::PgPool`.
+/// `sqlx-0_9` a `sqlx::PgPool`.
 pub trait ReplicaDriver: Driver + Lend<Self::Client> {
     /// The connection that a closure gets: [`Pool::Connection`], or a `sqlx::PgConnection`.
     type Client: Send;
@@ -25,12 +25,6 @@ mod sealed {
 
         /// Runs a simple query, and returns its first value.
         fn text(&mut self, sql: &'static str) -> BoxFuture<'_, Result<String, Error>>;
-
-        /// Returns true if the driver itself can leave a transaction open. Its statements have
-        /// then reported success to other requests.
-        fn leaks_transactions(&self) -> bool {
-            false
-        }
 
         /// Closes the connection, so that it is not lent again.
         fn discard(self: Box<Self>);
@@ -74,44 +68,35 @@ impl<B: Borrowed> Lent<B> for B {
     }
 }
 
-#[cfg(any(feature = "sqlx", feature = "sqlx-0_9"))]
-macro_rules! sqlx_driver {
-    ($sqlx:ident, $driver:ident) => {
-        impl ReplicaDriver for $sqlx::PgPool {
-            type Client = $sqlx::PgConnection;
-        }
-
-        impl Lend<$sqlx::PgConnection> for $sqlx::PgPool {
-            fn borrow_client(
-                &self,
-            ) -> BoxFuture<'_, Result<Box<dyn Lent<$sqlx::PgConnection>>, Error>> {
-                use crate::driver::$driver::Pooled;
-                Box::pin(async { Ok(Box::new(Pooled::acquire(self).await?) as _) })
-            }
-        }
-
-        impl Lent<$sqlx::PgConnection> for crate::driver::$driver::Pooled {
-            fn connection(&mut self) -> &mut $sqlx::PgConnection {
-                Self::connection(self)
-            }
-
-            fn text(&mut self, sql: &'static str) -> BoxFuture<'_, Result<String, Error>> {
-                use $sqlx::{Executor as _, Row as _};
-                Box::pin(async move { Ok(self.connection().fetch_one(sql).await?.try_get(0)?) })
-            }
-
-            fn leaks_transactions(&self) -> bool {
-                crate::driver::$driver::LEAKS_TRANSACTIONS
-            }
-
-            fn discard(self: Box<Self>) {
-                drop(self.detach());
-            }
-        }
-    };
-}
-
-#[cfg(feature = "sqlx")]
-sqlx_driver!(sqlx, sqlx_0_8);
 #[cfg(feature = "sqlx-0_9")]
-sqlx_driver!(sqlx_0_9, sqlx_0_9);
+mod with_sqlx {
+    use sqlx::{Executor as _, PgConnection, PgPool, Row as _};
+
+    use crate::driver::sqlx::Pooled;
+
+    use super::{BoxFuture, Error, Lend, Lent, ReplicaDriver};
+
+    impl ReplicaDriver for PgPool {
+        type Client = PgConnection;
+    }
+
+    impl Lend<PgConnection> for PgPool {
+        fn borrow_client(&self) -> BoxFuture<'_, Result<Box<dyn Lent<PgConnection>>, Error>> {
+            Box::pin(async { Ok(Box::new(Pooled::acquire(self).await?) as _) })
+        }
+    }
+
+    impl Lent<PgConnection> for Pooled {
+        fn connection(&mut self) -> &mut PgConnection {
+            Self::connection(self)
+        }
+
+        fn text(&mut self, sql: &'static str) -> BoxFuture<'_, Result<String, Error>> {
+            Box::pin(async move { Ok(self.connection().fetch_one(sql).await?.try_get(0)?) })
+        }
+
+        fn discard(self: Box<Self>) {
+            drop(self.detach());
+        }
+    }
+}

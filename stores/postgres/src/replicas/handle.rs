@@ -254,14 +254,10 @@ fn reason_to_run_again(error: &Error) -> Option<Reason> {
         // The query conflicted with the replica's WAL replay.
         _ if error.has_code("40") => Some(Reason::Interrupted),
         _ if UNSUPPORTED.iter().any(|code| error.has_code(code)) => Some(Reason::Unsupported),
-        #[cfg(feature = "sqlx")]
-        Error::Sqlx(sqlx::Error::ColumnNotFound(_) | sqlx::Error::ColumnDecode { .. }) => {
+        #[cfg(feature = "sqlx-0_9")]
+        Error::Sqlx0_9(sqlx::Error::ColumnNotFound(_) | sqlx::Error::ColumnDecode { .. }) => {
             Some(Reason::Unsupported)
         }
-        #[cfg(feature = "sqlx-0_9")]
-        Error::Sqlx0_9(
-            sqlx_0_9::Error::ColumnNotFound(_) | sqlx_0_9::Error::ColumnDecode { .. },
-        ) => Some(Reason::Unsupported),
         _ => None,
     }
 }

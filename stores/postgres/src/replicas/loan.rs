@@ -115,18 +115,6 @@ impl<C> Loan<C> {
         self.lent().connection()
     }
 
-    /// Ends a transaction that was open at the checkout. Returns its outcome as text for the log.
-    pub(super) async fn end_found_transaction(mut self) -> &'static str {
-        self.state = State::MustClose;
-        if !self.lent().leaks_transactions() {
-            return "is rolled back";
-        }
-        match self.lent().text("END; SELECT ''").await {
-            Ok(_) => "is committed, unless it has failed",
-            Err(_) => "may be rolled back",
-        }
-    }
-
     /// Closes the connection, so that the pool opens a new one, perhaps to another server.
     pub(super) fn close(mut self) {
         self.state = State::MustClose;

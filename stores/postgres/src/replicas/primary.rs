@@ -87,7 +87,8 @@ impl<P: ReplicaDriver> Primary<P> {
                     Error::NotPrimary
                 }
                 Err(Error::OpenTransaction) => {
-                    crate::telemetry::found_transaction(loan.end_found_transaction().await);
+                    loan.close();
+                    crate::telemetry::found_transaction("is rolled back");
                     return Err(Error::OpenTransaction);
                 }
                 Err(error) => error,

@@ -110,47 +110,6 @@ impl Barrier {
     }
 }
 
-#[cfg(feature = "sqlx")]
-impl Barrier {
-    /// Does the same as [`run`](Self::run) in a transaction of `sqlx` 0.8.
-    ///
-    /// # Errors
-    /// As [`run`](Self::run).
-    pub async fn run_sqlx(
-        &self,
-        transaction: &mut sqlx::PgTransaction<'_>,
-        key: &str,
-    ) -> Result<Verdict, Error> {
-        let result = self.call(key, "run").guard_sqlx(transaction).await?;
-        Ok(verdict(&result))
-    }
-
-    /// Does the same as [`decline`](Self::decline) in a transaction of `sqlx` 0.8.
-    ///
-    /// # Errors
-    /// As [`decline`](Self::decline).
-    pub async fn decline_sqlx(
-        &self,
-        transaction: &mut sqlx::PgTransaction<'_>,
-        key: &str,
-    ) -> Result<(), Error> {
-        self.call(key, "decline").guard_sqlx(transaction).await?;
-        Ok(())
-    }
-
-    /// Does the same as [`undo`](Self::undo) in a transaction of `sqlx` 0.8.
-    ///
-    /// # Errors
-    /// As [`run`](Self::run).
-    pub async fn undo_sqlx(
-        &self,
-        transaction: &mut sqlx::PgTransaction<'_>,
-        key: &str,
-    ) -> Result<bool, Error> {
-        Ok(self.call(key, "undo").guard_sqlx(transaction).await? == "act")
-    }
-}
-
 #[cfg(feature = "sqlx-0_9")]
 impl Barrier {
     /// Does the same as [`run`](Self::run) in a transaction of `sqlx` 0.9.
@@ -159,7 +118,7 @@ impl Barrier {
     /// As [`run`](Self::run).
     pub async fn run_sqlx_0_9(
         &self,
-        transaction: &mut sqlx_0_9::PgTransaction<'_>,
+        transaction: &mut sqlx::PgTransaction<'_>,
         key: &str,
     ) -> Result<Verdict, Error> {
         let result = self.call(key, "run").guard_sqlx(transaction).await?;
@@ -172,7 +131,7 @@ impl Barrier {
     /// As [`decline`](Self::decline).
     pub async fn decline_sqlx_0_9(
         &self,
-        transaction: &mut sqlx_0_9::PgTransaction<'_>,
+        transaction: &mut sqlx::PgTransaction<'_>,
         key: &str,
     ) -> Result<(), Error> {
         self.call(key, "decline").guard_sqlx(transaction).await?;
@@ -185,7 +144,7 @@ impl Barrier {
     /// As [`run`](Self::run).
     pub async fn undo_sqlx_0_9(
         &self,
-        transaction: &mut sqlx_0_9::PgTransaction<'_>,
+        transaction: &mut sqlx::PgTransaction<'_>,
         key: &str,
     ) -> Result<bool, Error> {
         Ok(self.call(key, "undo").guard_sqlx(transaction).await? == "act")

@@ -78,19 +78,6 @@ impl PostgresLog {
         Ok(self.stage_call(saga).guard(transaction).await? == "true")
     }
 
-    /// Does the same as [`stage`](Self::stage) in a transaction of `sqlx` 0.8.
-    ///
-    /// # Errors
-    /// As [`stage`](Self::stage).
-    #[cfg(feature = "sqlx")]
-    pub async fn stage_sqlx(
-        &self,
-        transaction: &mut sqlx::PgTransaction<'_>,
-        saga: Record,
-    ) -> Result<bool, Error> {
-        Ok(self.stage_call(saga).guard_sqlx(transaction).await? == "true")
-    }
-
     /// Does the same as [`stage`](Self::stage) in a transaction of `sqlx` 0.9.
     ///
     /// # Errors
@@ -98,7 +85,7 @@ impl PostgresLog {
     #[cfg(feature = "sqlx-0_9")]
     pub async fn stage_sqlx_0_9(
         &self,
-        transaction: &mut sqlx_0_9::PgTransaction<'_>,
+        transaction: &mut sqlx::PgTransaction<'_>,
         saga: Record,
     ) -> Result<bool, Error> {
         Ok(self.stage_call(saga).guard_sqlx(transaction).await? == "true")

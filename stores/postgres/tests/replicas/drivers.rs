@@ -48,7 +48,9 @@ async fn with_sqlx(State(db): State<Replicas<PgPool>>, Path(n): Path<i32>) -> St
     written.await.unwrap();
     let found = db.read(&mut seen, async |connection| {
         let mut transaction = connection.begin().await?;
-        let select = sqlx::query_scalar(&select).persistent(false).bind(n);
+        let select = sqlx::query_scalar(sqlx::AssertSqlSafe(select))
+            .persistent(false)
+            .bind(n);
         Ok::<bool, Error>(select.fetch_one(&mut *transaction).await?)
     });
     found.await.unwrap().to_string()

@@ -127,9 +127,12 @@ async fn step_has_one_effect_and_none_after_its_undo() {
 
     let sqlx = sqlx_pool(postgres.server.address(), 1);
     let transaction = &mut sqlx.begin().await.unwrap();
-    assert_eq!(bank.run_sqlx(transaction, "a").await.unwrap(), Verdict::Act);
-    assert!(bank.undo_sqlx(transaction, "a").await.unwrap());
-    bank.decline_sqlx(transaction, "b").await.unwrap();
-    let verdict = bank.run_sqlx(transaction, "b").await.unwrap();
+    assert_eq!(
+        bank.run_sqlx_0_9(transaction, "a").await.unwrap(),
+        Verdict::Act
+    );
+    assert!(bank.undo_sqlx_0_9(transaction, "a").await.unwrap());
+    bank.decline_sqlx_0_9(transaction, "b").await.unwrap();
+    let verdict = bank.run_sqlx_0_9(transaction, "b").await.unwrap();
     assert_eq!(verdict, Verdict::Closed);
 }

@@ -9,7 +9,7 @@ use mainstay_postgres::{Database, Driver, Error};
 use mainstay_saga::Runner;
 use mainstay_saga::log::SagaLog as _;
 use mainstay_store_tests::{Distance, Route};
-use sqlx_0_9::postgres::PgPoolOptions;
+use sqlx::postgres::PgPoolOptions;
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, service_fn};
@@ -113,11 +113,11 @@ async fn poll_rolls_back_a_users_unfinished_transaction() {
     eventually(async || claim(&log).await.is_ok() && events.warnings("rolled back") == 1).await;
     assert_eq!(count(&admin, "effects").await, 0);
 
-    // `sqlx` 0.8 may have confirmed the rows of such a transaction.
     let pool = sqlx_pool(postgres.server.address(), 1);
     let log = idle_log(pool.clone()).await;
     sqlx::Executor::execute(&pool, half).await.unwrap();
-    eventually(async || claim(&log).await.is_ok() && count(&admin, "effects").await == 1).await;
+    eventually(async || claim(&log).await.is_ok() && events.warnings("rolled back") == 2).await;
+    assert_eq!(count(&admin, "effects").await, 0);
 }
 
 #[tokio::test]

@@ -152,11 +152,14 @@ async fn staged_saga_starts_once_and_only_after_a_commit() {
 
     let pool = sqlx_pool(postgres.server.address(), 2);
     let mut transaction = pool.begin().await.unwrap();
-    let staged = log.stage_sqlx(&mut transaction, saga("sqlx", 1)).await;
+    let staged = log.stage_sqlx_0_9(&mut transaction, saga("sqlx", 1)).await;
     assert!(staged.unwrap());
     let call = log.stage_call(saga("any", 2));
     let (sql, arguments) = (call.sql(), call.arguments().into_iter());
-    let query = arguments.fold(sqlx::query(&sql), sqlx::query::Query::bind);
+    let query = arguments.fold(
+        sqlx::query(sqlx::AssertSqlSafe(sql)),
+        sqlx::query::Query::bind,
+    );
     query.execute(&mut *transaction).await.unwrap();
     transaction.commit().await.unwrap();
     assert_eq!(sagas.outcome("sqlx").await.unwrap(), Ended::Done(1));

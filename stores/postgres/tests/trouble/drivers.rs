@@ -33,7 +33,7 @@ fn message() -> Message {
 /// Runs a call as the page shows for other drivers: all parameters are text.
 async fn run(transaction: &mut PgTransaction<'_>, call: Call) -> Result<String, String> {
     let sql = call.sql();
-    let query = sqlx::query_scalar(&sql).persistent(false);
+    let query = sqlx::query_scalar(sqlx::AssertSqlSafe(sql)).persistent(false);
     let arguments = call.arguments().into_iter();
     let query = arguments.fold(query, sqlx::query::QueryScalar::bind);
     let result = query.fetch_one(&mut **transaction).await;
@@ -61,12 +61,12 @@ async fn transactions_of_other_drivers_finish_fence_and_stage() {
     let first = claim();
     store.claim(&first).await.unwrap();
     let mut transaction = pool.begin().await.unwrap();
-    fence.check_sqlx(&mut transaction, token).await.unwrap();
+    fence.check_sqlx_0_9(&mut transaction, token).await.unwrap();
     let id = outbox
-        .stage_sqlx(&mut transaction, message())
+        .stage_sqlx_0_9(&mut transaction, message())
         .await
         .unwrap();
-    let finished = store.finish_in_sqlx(&mut transaction, &first, record("1"));
+    let finished = store.finish_in_sqlx_0_9(&mut transaction, &first, record("1"));
     finished.await.unwrap();
     transaction.commit().await.unwrap();
     let delivery = deliveries.recv().await.unwrap();
@@ -75,7 +75,7 @@ async fn transactions_of_other_drivers_finish_fence_and_stage() {
 
     let mut transaction = pool.begin().await.unwrap();
     let finished = store
-        .finish_in_sqlx(&mut transaction, &first, record("2"))
+        .finish_in_sqlx_0_9(&mut transaction, &first, record("2"))
         .await;
     assert!(
         matches!(finished, Err(Error::AlreadyFinished)),
@@ -83,7 +83,7 @@ async fn transactions_of_other_drivers_finish_fence_and_stage() {
     );
     transaction.rollback().await.unwrap();
     let mut transaction = pool.begin().await.unwrap();
-    let checked = fence.check_sqlx(&mut transaction, stale).await;
+    let checked = fence.check_sqlx_0_9(&mut transaction, stale).await;
     assert!(matches!(checked, Err(Error::Stale)), "{checked:?}");
     transaction.rollback().await.unwrap();
 

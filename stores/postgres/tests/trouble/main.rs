@@ -6,6 +6,7 @@ mod drivers;
 mod first_release;
 mod late_writes;
 mod leaders;
+mod lent_connections;
 mod logical_replication;
 mod pools;
 mod production;
@@ -21,7 +22,6 @@ mod time_limits;
 mod timed_out_finish;
 mod transactions;
 mod upgrade;
-mod versions;
 
 use std::net::SocketAddr;
 use std::time::Duration;

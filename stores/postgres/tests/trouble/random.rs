@@ -74,10 +74,10 @@ impl Charge for Replica<sqlx::PgPool> {
         let id = sqlx::query_scalar(CHARGE).bind(name);
         let (response, record) = created(id.fetch_one(&mut *transaction).await?).await;
         self.outbox
-            .stage_sqlx(&mut transaction, Message::new(name, ""))
+            .stage_sqlx_0_9(&mut transaction, Message::new(name, ""))
             .await?;
         self.keys
-            .finish_in_sqlx(&mut transaction, execution.claim(), record)
+            .finish_in_sqlx_0_9(&mut transaction, execution.claim(), record)
             .await?;
         transaction.commit().await?;
         Ok(response)

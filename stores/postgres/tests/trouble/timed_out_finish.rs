@@ -117,43 +117,31 @@ async fn timeout_aborts_a_transaction_of_tokio_postgres() {
     Box::pin(Fixture::check(handler)).await;
 }
 
-/// Writes the same test for a version of `sqlx`.
-macro_rules! sqlx_test {
-    ($name:ident, $sqlx:ident, $finish_in:ident) => {
-        #[tokio::test]
-        async fn $name() {
-            use $sqlx::{Connection as _, Executor as _, PgConnection};
+#[tokio::test]
+async fn timeout_aborts_a_transaction_of_sqlx() {
+    use sqlx::{Connection as _, Executor as _, PgConnection};
 
-            let handler = async |fixture: &Fixture, claim: &Claim, case: Case| {
-                let address = fixture.postgres.server.address();
-                let url = format!("postgres://postgres@{address}/postgres");
-                let mut connection = PgConnection::connect(&url).await.unwrap();
-                let mut outer = connection.begin().await.unwrap();
-                outer.execute(CHARGE).await.unwrap();
-                if case.is_nested {
-                    let mut nested = outer.begin().await.unwrap();
-                    let call = fixture.store.$finish_in(&mut nested, claim, record("late"));
-                    fixture.time_out(claim, case, call).await;
-                    nested.rollback().await.ok();
-                } else {
-                    let call = fixture.store.$finish_in(&mut outer, claim, record("late"));
-                    fixture.time_out(claim, case, call).await;
-                }
-                outer.execute(CHARGE).await.ok();
-                outer.commit().await.ok();
-            };
-            Box::pin(Fixture::check(handler)).await;
+    let handler = async |fixture: &Fixture, claim: &Claim, case: Case| {
+        let address = fixture.postgres.server.address();
+        let url = format!("postgres://postgres@{address}/postgres");
+        let mut connection = PgConnection::connect(&url).await.unwrap();
+        let mut outer = connection.begin().await.unwrap();
+        outer.execute(CHARGE).await.unwrap();
+        if case.is_nested {
+            let mut nested = outer.begin().await.unwrap();
+            let call = fixture
+                .store
+                .finish_in_sqlx_0_9(&mut nested, claim, record("late"));
+            fixture.time_out(claim, case, call).await;
+            nested.rollback().await.ok();
+        } else {
+            let call = fixture
+                .store
+                .finish_in_sqlx_0_9(&mut outer, claim, record("late"));
+            fixture.time_out(claim, case, call).await;
         }
+        outer.execute(CHARGE).await.ok();
+        outer.commit().await.ok();
     };
+    Box::pin(Fixture::check(handler)).await;
 }
-
-sqlx_test!(
-    timeout_aborts_a_transaction_of_sqlx_0_8,
-    sqlx,
-    finish_in_sqlx
-);
-sqlx_test!(
-    timeout_aborts_a_transaction_of_sqlx_0_9,
-    sqlx_0_9,
-    finish_in_sqlx_0_9
-);

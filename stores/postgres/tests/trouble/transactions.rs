@@ -134,9 +134,11 @@ async fn rollback_to_a_savepoint_does_not_undo_a_rejection() {
             outer.execute(INSERT).await.unwrap();
             let mut nested = outer.begin().await.unwrap();
             check(if is_fence {
-                fence.check_sqlx(&mut nested, stale).await
+                fence.check_sqlx_0_9(&mut nested, stale).await
             } else {
-                store.finish_in_sqlx(&mut nested, &claim, record("2")).await
+                store
+                    .finish_in_sqlx_0_9(&mut nested, &claim, record("2"))
+                    .await
             });
             if is_dropped {
                 drop(nested);

@@ -10,8 +10,6 @@ const BATCH: &str = "SELECT work('batch')";
 
 #[expect(dead_code, reason = "`main` has a fixed port")]
 mod with_deadpool {
-    use deadpool_postgres_0_15 as deadpool_postgres;
-
     include!("service.rs");
     include!("deadpool.rs");
 
@@ -32,8 +30,6 @@ mod with_deadpool {
 
 #[expect(dead_code, reason = "`main` has a fixed port")]
 mod with_sqlx {
-    use sqlx_0_9 as sqlx;
-
     include!("service.rs");
     include!("sqlx.rs");
 

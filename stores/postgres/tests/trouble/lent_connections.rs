@@ -1,6 +1,5 @@
-//! The newer versions of the drivers, and the bounds that programs rely on.
+//! Both drivers with a pool of one connection, and connections that are lent inside a transaction.
 
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Duration;
 
 use mainstay::coordination::{FencingToken, LeaseStore as _};
@@ -8,20 +7,13 @@ use mainstay::idempotency::Store as _;
 use mainstay_postgres::outbox::{Message, Outbox};
 use mainstay_postgres::replicas::{Position, ReplicaDriver, Replicas, ReplicasConfig};
 use mainstay_postgres::saga::{Barrier, Verdict};
-use mainstay_postgres::{Database, Driver, Error, Pool, PostgresLease, PostgresStore};
-use sqlx_0_9::postgres::PgPoolOptions;
-use sqlx_0_9::{Executor as _, PgPool};
+use mainstay_postgres::{Database, Driver, Error, PostgresLease, PostgresStore};
+use sqlx::Executor as _;
 use tokio::time::timeout;
 
 use super::support::events::Events;
-use super::support::{Postgres, config, pool};
+use super::support::{Postgres, pool};
 use super::{claim, count, record, sqlx_pool, timing};
-
-fn newer_sqlx_pool(postgres: &Postgres, size: u32) -> PgPool {
-    let url = format!("postgres://postgres@{}/postgres", postgres.server.address());
-    let options = PgPoolOptions::new().max_connections(size);
-    options.connect_lazy(&url).unwrap()
-}
 
 /// The caller holds the only connection of the pool.
 async fn lease_is_granted_beside_the_pool<P: Driver>(database: &Database<P>, name: &str) {
@@ -33,12 +25,9 @@ async fn lease_is_granted_beside_the_pool<P: Driver>(database: &Database<P>, nam
 }
 
 #[tokio::test]
-async fn deadpool_0_15_stores_keys_and_keeps_leases() {
+async fn deadpool_stores_keys_and_keeps_leases() {
     let postgres = Postgres::start().await;
-    let config = config(postgres.server.address());
-    let manager = deadpool_postgres_0_15::Manager::new(config, tokio_postgres::NoTls);
-    let pool = deadpool_postgres_0_15::Pool::builder(manager).max_size(1);
-    let pool = pool.build().unwrap();
+    let pool = pool(postgres.server.address(), 1);
     let database = Database::new(pool.clone()).prepared();
     database.migrate().await.unwrap();
     let (store, claim) = (PostgresStore::new(&database), claim());
@@ -55,9 +44,9 @@ async fn deadpool_0_15_stores_keys_and_keeps_leases() {
 }
 
 #[tokio::test]
-async fn transactions_of_sqlx_0_9_finish_fence_and_stage() {
+async fn transactions_of_sqlx_finish_fence_and_stage() {
     let postgres = Postgres::start().await;
-    let pool = newer_sqlx_pool(&postgres, 1);
+    let pool = sqlx_pool(postgres.server.address(), 1);
     let database = Database::new(pool.clone());
     database.migrate().await.unwrap();
     database.migrate_sagas().await.unwrap();
@@ -97,25 +86,24 @@ async fn transactions_of_sqlx_0_9_finish_fence_and_stage() {
         "SELECT count(*) FROM mainstay.outbox_messages",
     );
     let messages = db.read(&mut seen, async |connection| {
-        let count = sqlx_0_9::query_scalar::<_, i64>(select);
+        let count = sqlx::query_scalar::<_, i64>(select);
         count.fetch_one(connection).await
     });
     assert_eq!(messages.await.unwrap(), 1);
 }
 
-/// A `BEGIN` that the driver does not track is what a cancelled `begin` of `sqlx` 0.8 leaves.
 #[tokio::test]
 async fn connection_lent_inside_a_transaction_is_reported() {
     let postgres = Postgres::start().await;
     let logs = Events::capture();
-    let database = Database::new(newer_sqlx_pool(&postgres, 1));
+    let database = Database::new(sqlx_pool(postgres.server.address(), 1));
     database.migrate().await.unwrap();
     let admin = postgres.pool().get().await.unwrap();
     admin.batch_execute("CREATE TABLE rows ()").await.unwrap();
     let leak = "BEGIN; INSERT INTO rows DEFAULT VALUES";
 
     let pool = sqlx_pool(postgres.server.address(), 1);
-    sqlx::Executor::execute(&pool, leak).await.unwrap();
+    pool.execute(leak).await.unwrap();
     let db = Replicas::new(pool, [], ReplicasConfig::default()).unwrap();
     let (mut seen, nothing) = (Position::default(), async |_: &mut _| Ok::<_, Error>(()));
     let written = db.write(&mut seen, nothing).await;
@@ -123,18 +111,18 @@ async fn connection_lent_inside_a_transaction_is_reported() {
         matches!(written, Err(Error::OpenTransaction)),
         "{written:?}"
     );
-    assert_eq!(logs.warnings("which is committed"), 1);
-    assert_eq!(count(&admin, "rows").await, 1);
+    assert_eq!(logs.warnings("which is rolled back"), 1);
+    assert_eq!(count(&admin, "rows").await, 0);
     db.write(&mut seen, nothing).await.unwrap();
 
     let pool = sqlx_pool(postgres.server.address(), 1);
-    sqlx::Executor::execute(&pool, leak).await.unwrap();
+    pool.execute(leak).await.unwrap();
     let store = PostgresStore::new(&Database::new(pool));
     for _ in 0..2 {
         store.claim(&claim()).await.unwrap();
     }
-    assert_eq!(logs.warnings("which is committed"), 2);
-    assert_eq!(count(&admin, "rows").await, 2);
+    assert_eq!(logs.warnings("which is rolled back"), 2);
+    assert_eq!(count(&admin, "rows").await, 0);
 }
 
 /// A handler has sent `BEGIN` and a debit, and has ended before the credit.
@@ -164,7 +152,7 @@ async fn unfinished_transaction_of_a_user_is_rolled_back() {
     let admin = postgres.pool().get().await.unwrap();
     admin.batch_execute("CREATE TABLE debits ()").await.unwrap();
     let deadpool = pool(postgres.server.address(), 1);
-    let sqlx = newer_sqlx_pool(&postgres, 1);
+    let sqlx = sqlx_pool(postgres.server.address(), 1);
     let halves = [
         "BEGIN; INSERT INTO debits DEFAULT VALUES",
         "BEGIN; INSERT INTO debits DEFAULT VALUES; SAVEPOINT nested",
@@ -187,45 +175,23 @@ async fn unfinished_transaction_of_a_user_is_rolled_back() {
 }
 
 #[tokio::test]
-async fn rows_of_a_lent_transaction_outlast_a_failed_operation() {
+async fn failed_operation_commits_no_lent_transaction() {
     let postgres = Postgres::start().await;
     let (logs, admin) = (Events::capture(), postgres.pool().get().await.unwrap());
     admin.batch_execute("CREATE TABLE rows ()").await.unwrap();
     let pool = sqlx_pool(postgres.server.address(), 1);
     // Each operation fails, because the tables are missing.
     let store = PostgresStore::new(&Database::new(pool.clone()));
-    for (level, rows) in [("READ COMMITTED", 1), ("SERIALIZABLE", 2)] {
+    for level in ["READ COMMITTED", "SERIALIZABLE"] {
         let leak = format!("BEGIN ISOLATION LEVEL {level}; INSERT INTO rows DEFAULT VALUES");
-        sqlx::Executor::execute(&pool, &*leak).await.unwrap();
+        pool.execute(sqlx::AssertSqlSafe(leak)).await.unwrap();
         store.claim(&claim()).await.unwrap_err();
-        assert_eq!(count(&admin, "rows").await, rows);
+        assert_eq!(count(&admin, "rows").await, 0);
     }
-    assert_eq!(logs.warnings("which is committed"), 2);
+    assert_eq!(logs.warnings("which is rolled back"), 2);
 
-    let failed = sqlx::Executor::execute(&pool, "BEGIN; SELECT 1 / 0").await;
+    let failed = pool.execute("BEGIN; SELECT 1 / 0").await;
     failed.unwrap_err();
     store.claim(&claim()).await.unwrap_err();
     assert_eq!(logs.warnings("which has failed"), 1);
-}
-
-#[test]
-fn stores_are_as_unwind_safe_as_their_pool() {
-    const fn is_safe<T: UnwindSafe + RefUnwindSafe>() {}
-
-    #[derive(Clone)]
-    struct Own;
-
-    impl Pool for Own {
-        type Connection = deadpool_postgres::Object;
-        type Error = &'static str;
-
-        async fn get(&self) -> Result<Self::Connection, Self::Error> {
-            Err("empty")
-        }
-    }
-
-    is_safe::<Database<Own>>();
-    is_safe::<PostgresStore<Own>>();
-    is_safe::<PostgresLease<Own>>();
-    is_safe::<Outbox<Own>>();
 }
