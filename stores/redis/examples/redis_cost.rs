@@ -11,9 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use mainstay::Rng;
 use mainstay::idempotency::{Claim, Fingerprint, OnLeaseExpired, Owner, Store, StoreKey, Stored};
-use mainstay_redis::{RedisConfig, RedisStore};
+use mainstay_redis::{RedisConfig, RedisConnection, RedisStore};
 use mainstay_store_tests::{Command, Server, free_port, program};
-use redis::aio::ConnectionManager;
 use redis::{Script, Value};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -37,7 +36,7 @@ async fn main() -> Result {
     let mut connections = Vec::new();
     for server in &servers {
         let address = format!("redis://{}/", server.address());
-        connections.push(mainstay_redis::connect(address).await?);
+        connections.push(RedisConnection::open(address).await?);
     }
     let [small, large] = <[_; 2]>::try_from(connections).map_err(|_| "two servers")?;
     compare(&small).await?;
@@ -56,23 +55,18 @@ fn claim() -> Claim {
     }
 }
 
-fn store(connection: &ConnectionManager) -> RedisStore<ConnectionManager> {
+fn store(connection: &RedisConnection) -> RedisStore<RedisConnection> {
     RedisStore::new(connection.clone(), RedisConfig::default())
 }
 
-async fn run(store: &RedisStore<ConnectionManager>, claim: &Claim, result: &Bytes) -> Result {
+async fn run(store: &RedisStore<RedisConnection>, claim: &Claim, result: &Bytes) -> Result {
     store.claim(claim).await?;
     store.finish(claim, Stored::Record(result.clone())).await?;
     Ok(())
 }
 
 /// Claims and finishes `keys` keys with 64 clients, and deletes each one if `purges`.
-async fn run_all(
-    connection: &ConnectionManager,
-    keys: u64,
-    result: &Bytes,
-    purges: bool,
-) -> Result {
+async fn run_all(connection: &RedisConnection, keys: u64, result: &Bytes, purges: bool) -> Result {
     let mut clients = JoinSet::new();
     for number in 0..64 {
         let (store, result) = (store(connection), result.clone());
@@ -93,7 +87,7 @@ async fn run_all(
 
 /// Compares a claim and its finish with the same two requests of the bare client, and with two
 /// plain commands. They take turns, so that other load affects them equally.
-async fn compare(connection: &ConnectionManager) -> Result {
+async fn compare(connection: &RedisConnection) -> Result {
     let store = store(connection);
     let scripts = [
         Script::new(include_str!("../src/scripts/claim.lua")),
@@ -130,7 +124,7 @@ async fn compare(connection: &ConnectionManager) -> Result {
     Ok(())
 }
 
-async fn bare_scripts(mut connection: ConnectionManager, [claim, finish]: &[Script; 2]) -> Result {
+async fn bare_scripts(mut connection: RedisConnection, [claim, finish]: &[Script; 2]) -> Result {
     let id: [u8; 32] = rand::random();
     let (key, owner) = ([b"mainstay:key:", id.as_slice()].concat(), &id[..16]);
     let mut call = claim.key(&key);
@@ -142,7 +136,7 @@ async fn bare_scripts(mut connection: ConnectionManager, [claim, finish]: &[Scri
     Ok(())
 }
 
-async fn bare_commands(mut connection: ConnectionManager) -> Result {
+async fn bare_commands(mut connection: RedisConnection) -> Result {
     let key: [u8; 32] = rand::random();
     let mut claim = redis::cmd("SET");
     claim
@@ -159,7 +153,7 @@ async fn bare_commands(mut connection: ConnectionManager) -> Result {
 }
 
 /// Prints the memory of finished keys with results of several sizes.
-async fn size(connection: &ConnectionManager) -> Result {
+async fn size(connection: &RedisConnection) -> Result {
     const KEYS: u64 = 20_000;
     let mut server = connection.clone();
     for length in [0, 256, 1024, 4096] {
@@ -174,7 +168,7 @@ async fn size(connection: &ConnectionManager) -> Result {
     Ok(())
 }
 
-async fn used_memory(server: &mut ConnectionManager) -> Result<u64> {
+async fn used_memory(server: &mut RedisConnection) -> Result<u64> {
     let mut info = redis::cmd("INFO");
     let info: String = info.arg("memory").query_async(server).await?;
     let mut lines = info.lines().filter_map(|line| line.split_once(':'));
@@ -183,7 +177,7 @@ async fn used_memory(server: &mut ConnectionManager) -> Result<u64> {
 }
 
 /// Compares the throughput of a server with 1,000 keys and one with 1,000,000.
-async fn scale(small: ConnectionManager, large: ConnectionManager) -> Result {
+async fn scale(small: RedisConnection, large: RedisConnection) -> Result {
     for (connection, keys) in [(&small, 1_000), (&large, 1_000_000)] {
         let fill = Script::new(
             "for i = 1, 1000 do
@@ -216,7 +210,7 @@ async fn scale(small: ConnectionManager, large: ConnectionManager) -> Result {
 }
 
 /// Deletes each key, so that the number of keys stays the same.
-async fn throughput(connection: &ConnectionManager) -> Result<f64> {
+async fn throughput(connection: &RedisConnection) -> Result<f64> {
     const KEYS: u32 = 10_000;
     let began = Instant::now();
     run_all(connection, KEYS.into(), &Bytes::from_static(RESULT), true).await?;

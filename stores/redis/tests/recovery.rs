@@ -93,21 +93,19 @@ async fn stores_log_in_when_their_user_is_back() {
     RedisConnection::open(&*url).await.unwrap_err();
     tell(&server, USER).await;
     let own = store(RedisConnection::open(&*url).await.unwrap());
-    let manager = store(mainstay_redis::connect(&*url).await.unwrap());
 
     // The server forgets the user.
     server.server.kill();
     server.server.restart().await;
-    manager.claim(&claim()).await.unwrap_err();
     eventually(async || {
         let error = own.claim(&claim()).await.unwrap_err();
         error.source().unwrap().to_string().contains("WRONGPASS")
     })
     .await;
-    // A manager with the default settings gives up after its seventh attempt.
+    // A `ConnectionManager` would give up in this time, after its seventh attempt.
     sleep(Duration::from_secs(5)).await;
     tell(&server, USER).await;
-    tokio::join!(serves(&own), serves(&manager));
+    serves(&own).await;
 }
 
 #[tokio::test]

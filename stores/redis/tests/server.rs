@@ -14,7 +14,7 @@ use mainstay::coordination::{AcquireError, FencingToken, LeaseStore as _, NodeId
 use mainstay::idempotency::{
     Claim, Claimed, Fenced, Fingerprint, OnLeaseExpired, Owner, Store, StoreKey, Stored, Tombstone,
 };
-use mainstay_redis::{Error, RedisConfig, RedisLease, RedisStore};
+use mainstay_redis::{Error, RedisConfig, RedisConnection, RedisLease, RedisStore};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use redis::aio::ConnectionManager;
 use tokio::time::{sleep, timeout};
@@ -202,7 +202,7 @@ async fn newer_protocol_gives_the_same_responses() {
     let evicts = ["--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru"];
     let redis = redis(&evicts).await;
     let server = format!("redis://{}/?protocol=resp3", redis.server.address());
-    let connection = mainstay_redis::connect(server).await.unwrap();
+    let connection = RedisConnection::open(server).await.unwrap();
     let store = RedisStore::new(connection.clone(), RedisConfig::default().allow_eviction());
     let claim = claim(1, 1);
     assert_eq!(
@@ -354,7 +354,7 @@ async fn permissions_in_the_readme_are_enough() {
     permit.arg(rule).exec_async(&mut admin).await.unwrap();
 
     let user = format!("redis://billing:password@{address}/");
-    let connection = mainstay_redis::connect(user).await.unwrap();
+    let connection = RedisConnection::open(user).await.unwrap();
     for replicas in [0, 1] {
         let config = RedisConfig::default().replicas(replicas);
         let store = RedisStore::new(connection.clone(), config);
