@@ -313,8 +313,6 @@ step_last-release() {
 # The lock file pins old versions, but users get the newest. Some tests check our assumptions about private details of
 # reqwest, hyper and the stores' drivers. Almost no dependency is shared with the other steps, so it has its own target folder.
 step_newest-dependencies() {
-    # A plain `ClusterConnection` recovers only up to redis 1.8.5, as the README of that store says.
-    local plain_cluster=(--skip=cluster_recovers_from_each_fault --skip=cluster_follows_the_failover_of_a_silent_primary)
     local compiler_errors=incorrect_stack_has_helpful_compiler_error
     enter_copy newest
     export CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=allow
@@ -323,7 +321,7 @@ step_newest-dependencies() {
     # The snapshots quote the dependencies, so only our own hints are checked.
     tested env --unset=MAINSTAY_EXACT cargo test --quiet --test compile_fail -- "$compiler_errors"
     test_newest_sdks
-    test_others --quiet --no-fail-fast -- "${skip_timed[@]}" "${plain_cluster[@]}"
+    test_others --quiet --no-fail-fast -- "${skip_timed[@]}"
 }
 
 # enter_copy <name>: changes to a copy of the repository that a step may edit. It has its own target folder.

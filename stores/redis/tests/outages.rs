@@ -264,13 +264,9 @@ impl Cluster {
             .collect()
     }
 
-    /// Connects through the first `listed` nodes.
-    async fn connect(&self, listed: usize, limit: Option<Duration>) -> ClusterConnection {
-        let client = self.client(listed);
-        let client = match limit {
-            Some(limit) => client.response_timeout(limit),
-            None => client,
-        };
+    /// Returns a plain connection through the first `listed` nodes.
+    async fn connect(&self, listed: usize) -> ClusterConnection {
+        let client = self.client(listed).response_timeout(SECOND * 2);
         let client = client.build().unwrap();
         for _ in 0..20 {
             if let Ok(connection) = client.get_async_connection().await {
@@ -281,13 +277,12 @@ impl Cluster {
     }
 }
 
-/// The client has its default settings, so it has no time limit for responses. A plain
-/// `ClusterConnection` passes this only up to `redis` 1.8.5.
+/// The client has its default settings, so it has no time limit for responses.
 #[tokio::test]
 async fn cluster_recovers_from_each_fault() {
     let run = async |fault: Option<Fault>| {
         let mut cluster = Cluster::start().await;
-        let connection = cluster.connect(3, None).await;
+        let connection = redis_cluster::open(cluster.client(3)).await;
         if let Some(fault) = fault {
             let hit = fault.hit(&mut cluster.nodes[1], &cluster.ways[1]);
             recovers(&format!("cluster, {fault:?}"), connection, hit).await;
@@ -300,13 +295,13 @@ async fn cluster_recovers_from_each_fault() {
     tokio::join!(first, second, third, fourth, Box::pin(run(None)));
 }
 
-/// From `redis` 1.8.6, the case without a timeout hangs if the client asks the old primary for the
-/// slots.
+/// The store causes a redirect. That needs a `response_timeout`, because the client may ask the old
+/// primary for the slots. The module `redis_cluster` has the case without one.
 #[tokio::test]
-async fn cluster_follows_the_failover_of_a_silent_primary() {
-    let run = async |listed, limit| {
+async fn plain_cluster_follows_the_failover_of_a_silent_primary() {
+    let run = async |listed| {
         let cluster = Cluster::start().await;
-        let connection = cluster.connect(listed, limit).await;
+        let connection = cluster.connect(listed).await;
         let fault = async {
             let logins = async || cluster.logins(1).await;
             let before = logins().await;
@@ -319,11 +314,10 @@ async fn cluster_follows_the_failover_of_a_silent_primary() {
             );
             promoted(&cluster.nodes[3]).await;
         };
-        let name = format!("failover, {listed} listed, timeout {limit:?}");
+        let name = format!("failover, {listed} listed");
         recovers(&name, connection, fault).await;
     };
-    let limit = Some(SECOND * 2);
-    tokio::join!(run(3, None), run(3, limit), run(1, limit));
+    tokio::join!(run(3), run(1));
 }
 
 #[tokio::test]
