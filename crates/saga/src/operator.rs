@@ -49,8 +49,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     /// ids. For the next page, pass the last id as `after`.
     ///
     /// # Errors
-    /// Returns [`Error::InvalidId`], [`Error::Log`], or [`Error::NotAllowed`] if the log cannot
-    /// list this status.
+    /// Returns [`Error::InvalidId`] or [`Error::Log`].
     pub async fn list(
         &self,
         status: Status,
@@ -160,26 +159,6 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         self.apply_command(id, revision, command).await
     }
 
-    /// Lets a stuck saga of any version continue. Returns false if it is not stuck.
-    ///
-    /// If the first `then` step declined after an unknown outcome, this also confirms that the step
-    /// has no effect. **A second call can so confirm a cause that you never saw.**
-    ///
-    /// # Errors
-    /// As [`inspect`](Self::inspect).
-    #[deprecated(since = "0.1.3", note = "use `retry`, or `confirm_no_effect`")]
-    pub async fn resume(&self, id: &str) -> Result<bool, Error> {
-        let worker = &self.worker;
-        let Some(write) = command::resume(self.record(id).await?) else {
-            return Ok(false);
-        };
-        // A rejection shows that the saga was resumed, and that a runner has claimed it since.
-        let save = || worker.log.save(&write.record, write.due_in);
-        worker.call_with_retries("save", save).await?;
-        self.command_applied("resume", &write);
-        Ok(true)
-    }
-
     async fn record(&self, id: &str) -> Result<Record, Error> {
         check_id(id)?;
         let worker = &self.worker;
@@ -190,9 +169,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
     async fn page(&self, status: Status, after: &str, limit: u32) -> Result<Vec<Record>, Error> {
         let worker = &self.worker;
         let page = worker.log.list(&worker.name, status, after, limit);
-        let reason = "this log lists only stuck sagas; implement `SagaLog::list`";
-        let page = worker.call("list", page).await?;
-        page.ok_or_else(|| Error::NotAllowed(reason.to_owned()))
+        worker.call("list", page).await
     }
 
     fn encode(&self, state: &T) -> Result<State, Error> {
@@ -241,11 +218,11 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         let Some(mut claimed) = self.worker.call("claim", claim).await?.pop() else {
             return Ok(None);
         };
-        if claimed.id == seen.id && claimed.revision == seen.revision.saturating_add(2) {
+        if claimed.revision == seen.revision.saturating_add(2) {
             claimed.claims = 0;
             return Ok(Some(claimed));
         }
-        // The saga has changed, or the log ignores the ids. The claim must not count as a takeover.
+        // The saga has changed. The claim must not count as a takeover.
         claimed.claims = claimed.claims.saturating_sub(1);
         let release = log.save(&claimed, Duration::ZERO);
         self.worker.call("save", release).await?;
@@ -257,15 +234,11 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         let replace = self.worker.log.replace(&write.record);
         let is_accepted = self.worker.call("replace", replace).await?;
         if is_accepted {
-            self.command_applied(command, &write);
+            telemetry::command_applied(command, &write.record);
+            self.worker.saved(&write);
+            self.worker.due.notify_one();
+            self.worker.stuck.notify_one();
         }
         Ok(is_accepted)
-    }
-
-    fn command_applied(&self, command: &str, write: &Write) {
-        telemetry::command_applied(command, &write.record);
-        self.worker.saved(write);
-        self.worker.due.notify_one();
-        self.worker.stuck.notify_one();
     }
 }

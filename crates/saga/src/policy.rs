@@ -206,8 +206,8 @@ impl Policy {
                 start_undo(progress, reason)
             }
             Outcome::Declined(reason) if may_undo => {
-                // `resume` of every release confirms that the step has no effect. All other
-                // actions of an operator ignore the flag.
+                // Part of the stored form: a process of version 0.1 may share the log, and its
+                // `resume` needs this value. The commands of this version ignore the flag.
                 progress.unsure = false;
                 Next::Stuck(format!(
                     "declined after an attempt with an unknown outcome; \

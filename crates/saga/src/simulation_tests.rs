@@ -36,7 +36,7 @@ pub(crate) enum Mutant {
     NoRevision,
     /// An operator's command is applied even if the saga's revision has changed.
     LateFacts,
-    /// Operators retry with `resume`.
+    /// A retry lets a stuck saga continue as it is stored, without the flag for unknown outcomes.
     Resume,
 }
 

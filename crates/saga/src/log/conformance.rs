@@ -19,23 +19,9 @@ pub async fn check<L: SagaLog<Error = E>, E: Into<BoxError>>(log: &L) -> Result<
     revisions(log, &mut rules).await.map_err(Into::into)?;
     claims(log, &mut rules).await.map_err(Into::into)?;
     final_statuses(log, &mut rules).await.map_err(Into::into)?;
-    first_broken(rules)
-}
-
-/// Does the same as [`check`], and also checks the provided methods. Their defaults do not pass.
-///
-/// # Errors
-/// As [`check`].
-pub async fn check_all<L: SagaLog<Error = E>, E: Into<BoxError>>(log: &L) -> Result<(), BoxError> {
-    check(log).await?;
-    let mut rules = Vec::new();
     lanes(log, &mut rules).await.map_err(Into::into)?;
     ids(log, &mut rules).await.map_err(Into::into)?;
     operators(log, &mut rules).await.map_err(Into::into)?;
-    first_broken(rules)
-}
-
-fn first_broken(rules: Rules) -> Result<(), BoxError> {
     match rules.into_iter().find(|(_, holds)| !holds) {
         Some((rule, _)) => Err(format!("the log breaks the rule: {rule}").into()),
         None => Ok(()),
@@ -214,10 +200,10 @@ async fn operators<L: SagaLog>(log: &L, rules: &mut Rules) -> Result<(), L::Erro
     rules.push(("replace ends a late save", !log.save(&stuck, NOW).await?));
     stuck.revision = stuck.revision.saturating_add(2);
     let listed = log.list(name, Status::Stuck, "", 9).await?;
-    rules.push(("list returns whole records", listed == Some(vec![stuck])));
+    rules.push(("list returns whole records", listed == [stuck]));
     for (after, expected) in [("", "Ba"), ("a", "d"), ("d", "")] {
         let page = log.list(name, Status::Running, after, 2).await?;
-        let is_next = page.is_some_and(|page| joined(&page) == expected);
+        let is_next = joined(&page) == expected;
         rules.push(("list returns the next ids with the status", is_next));
     }
     Ok(())

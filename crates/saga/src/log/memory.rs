@@ -168,12 +168,12 @@ impl SagaLog for MemoryLog {
         status: Status,
         after: &str,
         limit: u32,
-    ) -> Result<Option<Vec<Record>>, BoxError> {
+    ) -> Result<Vec<Record>, BoxError> {
         self.with(name, |table, _| {
             let later = table.records.range::<str, _>((Excluded(after), Unbounded));
             let records = later.map(|(_, (record, _))| record);
             let listed = records.filter(|record| record.status == status);
-            Ok(Some(listed.take(limit as usize).cloned().collect()))
+            Ok(listed.take(limit as usize).cloned().collect())
         })
     }
 }

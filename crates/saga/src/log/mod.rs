@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::BoxError;
 
-pub use conformance::{check, check_all};
+pub use conformance::check;
 
 /// The reason of a saga that a runner has released at its shutdown, and the beginning of the reason
 /// of an undo that waits. Logs have them in their indexes, so they must never change.
@@ -24,9 +24,6 @@ pub(crate) const UNDO: &str = "the undo ";
 /// Each operation is atomic, and durable when it returns. Only the log's own clock counts. An
 /// operation that returned an error or was dropped may still take effect, also much later.
 /// [`check`] tests an implementation.
-///
-/// The provided methods are optional, and each names the cost of its default. [`check_all`] tests a
-/// log that implements them.
 ///
 /// **Keep rows out of the errors.** Their texts are logged, and
 /// [`without_secrets`](mainstay::telemetry::without_secrets) does not remove personal data.
@@ -96,32 +93,24 @@ pub trait SagaLog: Send + Sync + 'static {
     ) -> impl Future<Output = Result<usize, Self::Error>> + Send;
 
     /// Does the same as [`claim`](Self::claim), among the records of one [lane](Record::lane).
-    ///
-    /// The default ignores the lane, so takeovers and undos wait behind a backlog.
     fn claim_lane(
         &self,
         name: &str,
         version: u32,
         lease: Duration,
         limit: u32,
-        _lane: Lane,
-    ) -> impl Future<Output = Result<Vec<Record>, Self::Error>> + Send {
-        self.claim(name, version, lease, limit)
-    }
+        lane: Lane,
+    ) -> impl Future<Output = Result<Vec<Record>, Self::Error>> + Send;
 
     /// Does the same as [`claim`](Self::claim), among these distinct ids and in their order.
-    ///
-    /// The default ignores the ids, so a saga for which a caller waits does not pass a backlog.
     fn claim_ids(
         &self,
         name: &str,
         version: u32,
         lease: Duration,
         limit: u32,
-        _ids: &[String],
-    ) -> impl Future<Output = Result<Vec<Record>, Self::Error>> + Send {
-        self.claim(name, version, lease, limit)
-    }
+        ids: &[String],
+    ) -> impl Future<Output = Result<Vec<Record>, Self::Error>> + Send;
 
     /// Returns the records with these distinct ids, in any order. A running one needs no data.
     ///
@@ -139,44 +128,17 @@ pub trait SagaLog: Send + Sync + 'static {
 
     /// Replaces the record for an operator, makes it due, and adds 2 to its revision. Returns
     /// false and changes nothing unless the stored revision is `record.revision`.
-    ///
-    /// The default calls [`save`](Self::save). If two operators act at the same moment, it may
-    /// accept both actions, and keep only the later one.
-    fn replace(&self, record: &Record) -> impl Future<Output = Result<bool, Self::Error>> + Send {
-        self.save(record, Duration::ZERO)
-    }
+    fn replace(&self, record: &Record) -> impl Future<Output = Result<bool, Self::Error>> + Send;
 
     /// Returns up to `limit` records of all versions with this status and an id above `after`, in
-    /// the order of their ids. Returns `None` if the log cannot list this status.
-    ///
-    /// The default lists only stuck records, and reads all their ids for each page.
+    /// the order of their ids.
     fn list(
         &self,
         name: &str,
         status: Status,
         after: &str,
         limit: u32,
-    ) -> impl Future<Output = Result<Option<Vec<Record>>, Self::Error>> + Send {
-        async move {
-            if status != Status::Stuck {
-                return Ok(None);
-            }
-            // The largest limit that every database accepts.
-            let stuck = self.stuck(name, i32::MAX.unsigned_abs()).await?;
-            let mut ids: Vec<_> = stuck.into_iter().map(|record| record.id).collect();
-            ids.retain(|id| id.as_str() > after);
-            ids.sort_unstable();
-            let mut page = Vec::new();
-            for id in ids {
-                if page.len() >= limit as usize {
-                    break;
-                }
-                let found = self.get(name, &id).await?;
-                page.extend(found.filter(|record| record.status == status));
-            }
-            Ok(Some(page))
-        }
-    }
+    ) -> impl Future<Output = Result<Vec<Record>, Self::Error>> + Send;
 }
 
 /// A saga in the log. Its name, id, version and fingerprint never change.

@@ -60,16 +60,6 @@ async fn step_without_an_undo_that_may_have_run_is_never_undone() {
 }
 
 #[tokio::test(start_paused = true)]
-#[expect(deprecated, reason = "it keeps its meaning")]
-async fn resume_confirms_that_the_declined_step_has_no_effect() {
-    let shop = Shop::new([("ship", Fail), ("ship", Decline), ("ship", Decline)]);
-    let sagas = shop.runner();
-    order(&sagas, "7").await;
-    assert!(sagas.resume("7").await.unwrap());
-    assert_eq!(order(&sagas, "7").await, "undone at ship: no");
-}
-
-#[tokio::test(start_paused = true)]
 async fn failing_step_is_retried_under_one_key_and_then_undone() {
     let (shop, began) = (Shop::new(repeat_n(("charge", Fail), 100)), Instant::now());
     let ended = order(&shop.runner(), "7").await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
-use mainstay_saga::log::{Backlog, Record, SagaLog};
+use mainstay_saga::log::{Backlog, Lane, Record, SagaLog};
 use mainstay_saga::{MemoryLog, Runner, Saga, SagaConfig, Status};
 use tokio::time::sleep;
 use tower::BoxError;
@@ -43,6 +43,14 @@ impl SagaLog for Failing {
         stuck(name: &str, limit: u32) -> Vec<Record>;
         backlog(name: &str) -> Backlog;
         clean_up(name: &str, retention: Duration, limit: u32) -> usize;
+        claim_lane(
+            name: &str, version: u32, lease: Duration, limit: u32, lane: Lane
+        ) -> Vec<Record>;
+        claim_ids(
+            name: &str, version: u32, lease: Duration, limit: u32, ids: &[String]
+        ) -> Vec<Record>;
+        replace(record: &Record) -> bool;
+        list(name: &str, status: Status, after: &str, limit: u32) -> Vec<Record>;
     }
 }
 
@@ -80,10 +88,10 @@ async fn failing_log_gets_few_operations_and_sagas_go_on() {
         let running = log.log.list("checkout", Status::Running, "", 999).await;
         // Only a saga that has lost its lease runs its step again.
         let is_long = takes > 30;
-        assert!(running.unwrap().unwrap().is_empty() || is_long);
+        assert!(running.unwrap().is_empty() || is_long);
         sleep(secs(90)).await;
         let running = log.log.list("checkout", Status::Running, "", 999).await;
-        assert_eq!(running.unwrap().unwrap(), []);
+        assert_eq!(running.unwrap(), []);
         runner.abort();
     }
 }

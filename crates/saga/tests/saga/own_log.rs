@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
-use mainstay_saga::log::{self, Backlog, Record, SagaLog};
+use mainstay_saga::log::{self, Backlog, Lane, Record, SagaLog};
 use mainstay_saga::{Ended, Error, MemoryLog, Runner, SagaConfig, Status};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -27,6 +27,14 @@ macro_rules! log {
             log!(stuck(name: &str, limit: u32) -> Vec<Record>);
             log!(backlog(name: &str) -> Backlog);
             log!(clean_up(name: &str, retention: Duration, limit: u32) -> usize);
+            log!(claim_lane(
+                name: &str, version: u32, lease: Duration, limit: u32, lane: Lane
+            ) -> Vec<Record>);
+            log!(claim_ids(
+                name: &str, version: u32, lease: Duration, limit: u32, ids: &[String]
+            ) -> Vec<Record>);
+            log!(replace(record: &Record) -> bool);
+            log!(list(name: &str, status: Status, after: &str, limit: u32) -> Vec<Record>);
             $($further)*
         }
     };
@@ -51,7 +59,6 @@ log!(Counting {
 #[tokio::test(start_paused = true)]
 async fn minimal_log_runs_sagas_and_operator_commands() {
     log::check(&Required(MemoryLog::new())).await.unwrap();
-    assert!(log::check_all(&Required(MemoryLog::new())).await.is_err());
     let shop = Shop::new([("ship", Fail); 3]);
     let config = SagaConfig::default().stuck_after(secs(0));
     let sagas = Runner::new(shop.saga(1), Required(shop.log.clone()), config).unwrap();
@@ -70,8 +77,8 @@ async fn minimal_log_runs_sagas_and_operator_commands() {
     assert_eq!(sagas.retry_all().await.unwrap(), 2);
     assert!(matches!(sagas.outcome("a").await, Ok(Ended::Done(_))));
     assert!(matches!(sagas.outcome("b").await, Ok(Ended::Undone(_))));
-    let done = sagas.list(Status::Done, None, 1).await;
-    assert!(matches!(done, Err(Error::NotAllowed(_))));
+    let done = sagas.list(Status::Done, None, 1).await.unwrap();
+    assert_eq!((done.len(), done[0].id()), (1, "a"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -109,7 +116,7 @@ async fn waiting_callers_share_their_reads_and_leave_none_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn settling_takes_no_other_saga_from_a_log_that_ignores_ids() {
+async fn settling_a_held_saga_takes_no_other_saga() {
     let shop = Shop::default();
     let log = Required(shop.log.clone());
     let sagas = Runner::new(shop.saga(1), log, SagaConfig::default()).unwrap();

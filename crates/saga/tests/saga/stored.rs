@@ -23,7 +23,7 @@ async fn open(shop: &Shop, data: &[u8]) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn log_in_memory_conforms() {
-    log::check_all(&MemoryLog::new()).await.unwrap();
+    log::check(&MemoryLog::new()).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

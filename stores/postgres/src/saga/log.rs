@@ -317,7 +317,7 @@ impl SagaLog for PostgresLog {
         status: Status,
         after: &str,
         limit: u32,
-    ) -> Result<Option<Vec<Record>>, Error> {
+    ) -> Result<Vec<Record>, Error> {
         let parameters: [Parameter<'_>; 4] = [
             (&name, Type::TEXT),
             (&label(status), Type::TEXT),
@@ -328,8 +328,7 @@ impl SagaLog for PostgresLog {
         // The right index depends on the status, so no plan fits all calls.
         let server = self.for_callers.unprepared();
         let rows = server.query("saga_list", list, &parameters).await?;
-        let records: Result<_, _> = rows.iter().map(read_row).collect();
-        records.map(Some)
+        rows.iter().map(read_row).collect()
     }
 
     async fn get(&self, name: &str, id: &str) -> Result<Option<Record>, Error> {

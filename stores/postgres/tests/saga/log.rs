@@ -15,7 +15,7 @@ async fn conforms(pool: impl Driver, schema: &str) {
     let replicas = (0..4).map(|_| database.migrate_sagas());
     try_join_all(replicas).await.unwrap();
     let log = PostgresLog::new(&database);
-    mainstay_saga::log::check_all(&log).await.unwrap();
+    mainstay_saga::log::check(&log).await.unwrap();
     let sagas = spawn(empty(), &log, config());
     let order = async |_| sagas.start("7", 7).await?.outcome().await;
     let ended = try_join_all((0..8).map(order)).await.unwrap();
@@ -79,7 +79,7 @@ async fn tables_of_the_first_release_work_and_are_migrated() {
     }
     let database = Database::new(postgres.pool());
     let log = PostgresLog::new(&database);
-    mainstay_saga::log::check_all(&log).await.unwrap();
+    mainstay_saga::log::check(&log).await.unwrap();
     let rows = "SELECT string_agg(s::text, ' ' ORDER BY id, name) FROM mainstay.sagas s";
     let rows = async || -> String { admin.query_one(rows, &[]).await.unwrap().get(0) };
     let before = rows().await;
