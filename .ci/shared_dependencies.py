@@ -25,6 +25,8 @@ SHARED = [
     # The drivers of the stores.
     *("deadpool-postgres", "etcd-client", "k8s-openapi", "kube", "redis", "sqlx", "tokio-postgres"),
 ]
+# These follow a driver, and not the user: `mainstay-etcd` only reads the errors of `etcd-client` with tonic.
+PRIVATE = {("mainstay-etcd", "tonic")}
 MIDDLEWARE = ["axum-login", "axum-sqlx-tx", "tower-sessions"]
 
 
@@ -46,7 +48,7 @@ def supported() -> dict[tuple[str, str], set[str]]:
         crate = manifest["package"]["name"]
         for key, line in manifest["dependencies"].items():
             table = {"version": line} if isinstance(line, str) else line
-            if (name := table.get("package", key)) in SHARED:
+            if (name := table.get("package", key)) in SHARED and (crate, name) not in PRIVATE:
                 found.setdefault((crate, name), set()).add(series(table["version"]))
         # A companion crate reaches newer recorders through mainstay's adapter, if its default features turn that on.
         for feature in manifest.get("features", {}).get("default", []):

@@ -11,7 +11,7 @@ use etcd_client::{Client, Error};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::error::is;
+use crate::error::{is, is_timeout};
 
 /// The timeout of an authentication. etcd needs about a tenth of a second to check a password.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -118,11 +118,6 @@ impl Authenticator {
 
 fn is_outdated(error: &Error) -> bool {
     is(error, "revision of auth store is old") || is(error, "invalid auth token")
-}
-
-/// Returns true if the client has ended a request, because of `ConnectOptions::with_timeout`.
-pub(crate) fn is_timeout(error: &Error) -> bool {
-    is(error, "Timeout expired")
 }
 
 #[cfg(test)]
