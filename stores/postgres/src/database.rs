@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::marker::PhantomData;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -145,10 +144,6 @@ impl<P: Driver> Database<P> {
         self.server().supplied(supply)
     }
 }
-
-// The type-erased pool hides these traits. A panic leaves no other field half changed.
-impl<P: UnwindSafe> UnwindSafe for Database<P> {}
-impl<P: RefUnwindSafe> RefUnwindSafe for Database<P> {}
 
 /// Manual impl: the settings of a pool may contain a password.
 impl<P> fmt::Debug for Database<P> {

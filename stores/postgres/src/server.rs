@@ -1,7 +1,6 @@
 //! Runs operations on the server, each within a time limit that the server enforces too.
 
 use std::fmt;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -56,11 +55,6 @@ pub(crate) enum Supply {
 
 /// True after a connection did not respond, until a query finds no stalled commit.
 pub(crate) type Stall = Arc<Mutex<bool>>;
-
-// The type-erased pool hides these traits, as in `Database`. A store that names its pool's type has
-// them only if the pool has them.
-impl UnwindSafe for Server {}
-impl RefUnwindSafe for Server {}
 
 /// Manual impl: the settings of a pool may contain a password.
 impl fmt::Debug for Server {

@@ -1,6 +1,5 @@
 //! A connection to a cluster that the store can replace.
 
-use std::panic::RefUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fmt, io};
 
@@ -29,9 +28,6 @@ struct Shared {
     /// `None` if the user has passed a plain `ClusterConnection`.
     connector: Option<Connector>,
 }
-
-// A panic leaves no state half changed.
-impl RefUnwindSafe for Shared {}
 
 /// The means to open another connection to the cluster.
 pub(crate) struct Connector {

@@ -277,12 +277,7 @@ fn stores_have_the_auto_traits_of_their_connection() {
             follows::<()>();
         })*};
     }
-    check!(
-        Send,
-        Sync,
-        std::panic::UnwindSafe,
-        std::panic::RefUnwindSafe
-    );
+    check!(Send, Sync);
 }
 
 #[expect(

@@ -5,7 +5,6 @@ mod planned_failover;
 mod primary;
 mod support;
 
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -167,10 +166,9 @@ async fn cluster_grants_each_key_once() {
     assert_eq!(won.claims, 200);
 }
 
-/// The line of `docs/upgrading.md` for an upgrade from 0.1.7.
 #[tokio::test]
-async fn upgrade_step_opens_a_cluster() -> redis::RedisResult<()> {
-    fn has_auto_traits(_: &(impl Send + Sync + Unpin + UnwindSafe + RefUnwindSafe)) {}
+async fn redis_cluster_serves_a_store_and_own_commands() -> redis::RedisResult<()> {
+    fn has_auto_traits(_: &(impl Send + Sync + Unpin)) {}
 
     let node = redis(&["--cluster-enabled", "yes", "--appendonly", "no"]).await;
     let slots: Vec<_> = (0..16384).map(|slot| slot.to_string()).collect();
