@@ -1,9 +1,10 @@
 //! Claims the sagas that are due. The kinds of work, each a [`Share`] of the slots, take turns.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -39,7 +40,7 @@ pub(crate) struct Overflow {
 
 impl Overflow {
     pub(crate) fn add(&self, id: String) {
-        let mut ids = self.lock();
+        let mut ids = self.ids.lock();
         if ids.len() < OVERFLOW && !ids.contains(&id) {
             ids.push_back(id);
             self.added.notify_one();
@@ -51,11 +52,7 @@ impl Overflow {
         let is_claimed = |id: &String| claimed.iter().any(|record| record.id == *id);
         let last = offered.iter().rposition(is_claimed).filter(|_| is_full);
         let seen = last.map_or(offered.len(), |last| last.saturating_add(1));
-        self.lock().drain(..seen);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<String>> {
-        self.ids.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ids.lock().drain(..seen);
     }
 }
 
@@ -121,6 +118,7 @@ impl<L: SagaLog> Worker<L> {
             Share::Awaited => self.waiters.unclaimed(),
             Share::Started => self
                 .overflow
+                .ids
                 .lock()
                 .iter()
                 .take(CLAIM_IDS_MAX)

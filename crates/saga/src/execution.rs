@@ -140,7 +140,9 @@ impl<L: SagaLog> Worker<L> {
         let outcome = self.call_step(attempt, step, span.clone()).await;
         telemetry::attempted(&span, &outcome);
         if matches!(outcome, Outcome::Ran(_)) {
-            self.given_up().take_if(|last| last.cause.step == step.name);
+            self.given_up
+                .lock()
+                .take_if(|last| last.cause.step == step.name);
         }
         outcome
     }

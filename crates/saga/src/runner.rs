@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay::context::TraceContext;
 use mainstay::{ConfigError, Rng};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
@@ -188,7 +189,7 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
                 let cause = Cause { step, reason };
                 return Err(Error::Failing { id, cause });
             }
-            let given_up = worker.given_up().clone();
+            let given_up = worker.given_up.lock().clone();
             match given_up.filter(|last| last.at.elapsed() < GIVEN_UP_SHOWN) {
                 Some(GivenUp { id, cause, .. }) => Err(Error::GivenUp { id, cause }),
                 None => Ok(()),

@@ -1,9 +1,10 @@
 //! The callers that wait for outcomes. One task reads the log for all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -79,7 +80,7 @@ impl Waiters {
         if record.status == Status::Running {
             return;
         }
-        let (mut state, now) = (self.lock(), Instant::now());
+        let (mut state, now) = (self.state.lock(), Instant::now());
         for key in state.keys_of(&record.id) {
             if record.status != Status::Stuck {
                 state.end(&key, Some(record));
@@ -92,7 +93,7 @@ impl Waiters {
     }
 
     pub(crate) fn has_unclaimed(&self) -> bool {
-        !self.lock().unclaimed.is_empty()
+        !self.state.lock().unclaimed.is_empty()
     }
 
     pub(crate) async fn found_unclaimed(&self) {
@@ -101,14 +102,14 @@ impl Waiters {
 
     /// Returns the ids for the next claim.
     pub(crate) fn unclaimed(&self) -> Vec<String> {
-        let (state, mut seen) = (self.lock(), BTreeSet::new());
+        let (state, mut seen) = (self.state.lock(), BTreeSet::new());
         let ids = state.unclaimed.values().filter(|id| seen.insert(*id));
         ids.take(CLAIM_IDS_MAX).cloned().collect()
     }
 
     /// Leaves these sagas out of claims until they are read again.
     pub(crate) fn skip<'a>(&self, ids: impl Iterator<Item = &'a String>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         for id in ids {
             for (_, caller) in state.keys_of(id) {
                 state.skip(caller);
@@ -123,7 +124,7 @@ impl Waiters {
             next_read: Instant::now(),
             pause: PAUSE,
         };
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.callers = state.callers.wrapping_add(1);
         let key = (id.to_owned(), state.callers);
         state.waiting.insert(key.clone(), waiter);
@@ -135,7 +136,7 @@ impl Waiters {
     /// second half of their pause are included, so that soon all share the same reads.
     fn take_due(&self, longest: Duration) -> Vec<Key> {
         let (now, mut due) = (Instant::now(), Vec::new());
-        for (key, waiter) in &mut self.lock().waiting {
+        for (key, waiter) in &mut self.state.lock().waiting {
             if waiter.next_read.saturating_duration_since(now) <= waiter.pause.div_f64(2.0) {
                 waiter.pause = waiter.pause.saturating_mul(2).min(longest);
                 waiter.next_read = now.checked_add(waiter.pause).unwrap_or(now);
@@ -147,7 +148,7 @@ impl Waiters {
 
     /// Returns the time of the next read. Without callers, the reader must end.
     fn next_read(&self) -> Option<Instant> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let next = state.waiting.values().map(|waiter| waiter.next_read).min();
         state.has_reader = next.is_some();
         next
@@ -155,7 +156,7 @@ impl Waiters {
 
     fn deliver(&self, keys: &[Key], found: &[Record], version: u32) {
         let found: BTreeMap<_, _> = found.iter().map(|record| (&record.id, record)).collect();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         for key @ (id, caller) in keys {
             match found.get(id).copied() {
                 Some(record) if record.status == Status::Running => {
@@ -170,10 +171,6 @@ impl Waiters {
                 ended => state.end(key, ended),
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay::Rng;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -106,7 +107,7 @@ impl<L: SagaLog> Worker<L> {
             Err(_) => Err(format!("no response within {limit:?}").into()),
         };
         let has_changed = {
-            let mut failing = self.failing();
+            let mut failing = self.failing.lock();
             let since = failing.remove(operation);
             if result.is_err() {
                 failing.insert(operation, since.unwrap_or_else(Instant::now));
@@ -125,12 +126,8 @@ impl<L: SagaLog> Worker<L> {
 
     /// Returns true if this operation of the log has kept failing for at least [`OUTAGE_AFTER`].
     pub(crate) fn is_in_outage(&self, operation: &str) -> bool {
-        let since = self.failing().get(operation).copied();
+        let since = self.failing.lock().get(operation).copied();
         since.is_some_and(|since| since.elapsed() >= OUTAGE_AFTER)
-    }
-
-    fn failing(&self) -> MutexGuard<'_, BTreeMap<&'static str, Instant>> {
-        self.failing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Publishes a write that the log has accepted.
@@ -138,10 +135,10 @@ impl<L: SagaLog> Worker<L> {
         telemetry::saved(write);
         if let Some(Failure::GivenUp(cause)) = &write.failure {
             let (id, cause, at) = (write.record.id.clone(), cause.clone(), Instant::now());
-            *self.given_up() = Some(GivenUp { id, cause, at });
+            *self.given_up.lock() = Some(GivenUp { id, cause, at });
         }
         if let Some(Failure::KeepsFailing { .. }) = write.failure {
-            let mut reported = self.reported();
+            let mut reported = self.reported.lock();
             if reported.len() >= REPORTED_MAX {
                 reported.pop_last();
             }
@@ -153,13 +150,9 @@ impl<L: SagaLog> Worker<L> {
         self.waiters.saved(&write.record);
     }
 
-    pub(crate) fn given_up(&self) -> MutexGuard<'_, Option<GivenUp>> {
-        self.given_up.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns a reported saga that still fails at its step, and forgets those that do not.
     pub(crate) async fn keeps_failing(&self) -> Result<Option<Record>, Error> {
-        let asked = self.reported().clone();
+        let asked = self.reported.lock().clone();
         if asked.is_empty() {
             return Ok(None);
         }
@@ -172,13 +165,10 @@ impl<L: SagaLog> Worker<L> {
             is_retried && asked.get(&record.id) == Some(&record.step)
         });
         let fails = |id: &String| found.iter().any(|record| record.id == *id);
-        self.reported()
+        self.reported
+            .lock()
             .retain(|id, _| fails(id) || !asked.contains_key(id));
         Ok(found.into_iter().min_by(|one, other| one.id.cmp(&other.id)))
-    }
-
-    fn reported(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
-        self.reported.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn measure(&self) {

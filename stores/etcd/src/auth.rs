@@ -4,7 +4,7 @@
 //! change of a user or a role also outdates all JSON web tokens. And a simple token contains an
 //! index of the log. After a restore, etcd waits for that index, and does not reject the token.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::{Client, Error};
@@ -27,7 +27,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(48);
 pub(crate) struct Authenticator {
     /// Requests that were sent before this time trigger no further authentication.
     skip_until: Arc<Mutex<Option<Instant>>>,
-    backoff: Arc<std::sync::Mutex<Backoff>>,
+    backoff: Arc<parking_lot::Mutex<Backoff>>,
 }
 
 /// The backoff between authentications that timeouts have triggered.
@@ -69,7 +69,7 @@ impl Authenticator {
         let sent_at = Instant::now();
         let response = request.await;
         if !response.as_ref().is_err_and(is_timeout) {
-            self.backoff().pause = None;
+            self.backoff.lock().pause = None;
         }
         match response {
             Err(error) if is_outdated(&error) => {
@@ -85,18 +85,14 @@ impl Authenticator {
     /// Authenticates again after a request got no response. Without a user, this sends nothing.
     pub(crate) fn after_timeout(&self, client: &Client) {
         let now = Instant::now();
-        if self.backoff().start_if_due(now) {
+        if self.backoff.lock().start_if_due(now) {
             let (auth, client) = (self.clone(), client.clone());
             tokio::spawn(async move {
                 // The requests report the errors.
                 auth.clone().authenticate(client, now).await.ok();
-                auth.backoff().last_auth = Some(Instant::now());
+                auth.backoff.lock().last_auth = Some(Instant::now());
             });
         }
-    }
-
-    fn backoff(&self) -> MutexGuard<'_, Backoff> {
-        self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn authenticate(self, client: Client, sent_at: Instant) -> Result<(), Error> {

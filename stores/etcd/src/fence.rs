@@ -1,10 +1,11 @@
 //! Transactions that only the present leader can make.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use etcd_client::{Client, Txn, TxnResponse};
 use mainstay::coordination::FencingToken;
 use mainstay::{ConfigError, Name};
+use parking_lot::Mutex;
 
 use crate::lock::{Lock, Offset};
 use crate::{EtcdConfig, FenceError};
@@ -57,7 +58,7 @@ impl Fence {
     /// If the future is dropped, the transaction may take effect.
     pub async fn txn(&self, token: FencingToken, txn: Txn) -> Result<TxnResponse, FenceError> {
         loop {
-            let seen = *self.offset.lock().unwrap_or_else(PoisonError::into_inner);
+            let seen = *self.offset.lock();
             let found = match self.lock.fenced(token, seen, txn.clone()).await? {
                 Ok(response) => return Ok(response),
                 Err(found) => found,
@@ -66,7 +67,7 @@ impl Fence {
                 return Err(FenceError::Stale(token));
             }
             // Only a new term changes the offset, so this ends.
-            *self.offset.lock().unwrap_or_else(PoisonError::into_inner) = found;
+            *self.offset.lock() = found;
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Measures how long an operation waits for the pool, and how long for the server.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::Error;
@@ -26,20 +27,20 @@ impl PoolWatch {
     /// Records that the pool waits for the server, until the result is dropped.
     pub(crate) fn connecting(&self) -> Connecting {
         let since = Instant::now();
-        lock(&self.connecting).push(since);
+        self.connecting.lock().push(since);
         let starts = Arc::clone(&self.connecting);
         Connecting { starts, since }
     }
 
     fn longest_connecting(&self) -> Duration {
-        let oldest = lock(&self.connecting).iter().min().copied();
+        let oldest = self.connecting.lock().iter().min().copied();
         oldest.map(|since| since.elapsed()).unwrap_or_default()
     }
 }
 
 impl Drop for Connecting {
     fn drop(&mut self) {
-        let mut starts = lock(&self.starts);
+        let mut starts = self.starts.lock();
         if let Some(index) = starts.iter().position(|since| *since == self.since) {
             starts.swap_remove(index);
         }
@@ -70,7 +71,7 @@ impl PoolTime {
     pub(crate) fn total(&self, watch: &PoolWatch) -> Duration {
         // Time in which the pool itself waits for the server counts as a wait for the server.
         let connecting = watch.longest_connecting();
-        let waits = lock(&self.0);
+        let waits = self.0.lock();
         let waiting = waits.waiting_since.map(|since| since.elapsed());
         let waiting = waiting.unwrap_or_default().saturating_sub(connecting);
         waits.ended.saturating_add(waiting)
@@ -90,15 +91,15 @@ impl<'a> Operation<'a> {
 
     /// Declares that the caller drops the operation only when its own timeout ends.
     pub(crate) fn expect_outer_timeout(&self) {
-        *lock(&self.has_outer_timeout) = true;
+        *self.has_outer_timeout.lock() = true;
     }
 
     /// Counts the time of `wait` as a wait for the pool.
     pub(crate) async fn in_pool<T>(&self, wait: impl Future<Output = T>) -> T {
         let since = Instant::now();
-        lock(&self.pool_time.0).waiting_since = Some(since);
+        self.pool_time.0.lock().waiting_since = Some(since);
         let lent = wait.await;
-        let mut waits = lock(&self.pool_time.0);
+        let mut waits = self.pool_time.0.lock();
         waits.ended = waits.ended.saturating_add(since.elapsed());
         waits.waiting_since = None;
         lent
@@ -106,7 +107,7 @@ impl<'a> Operation<'a> {
 
     /// Records the duration of the operation, or its error.
     pub(crate) fn end<T>(&self, result: &Result<T, Error>) {
-        *lock(&self.has_outer_timeout) = false;
+        *self.has_outer_timeout.lock() = false;
         telemetry::ended(self.name, self.started.elapsed(), result);
         if let Err(Error::TimedOut(_)) = result {
             self.timed_out();
@@ -125,13 +126,9 @@ impl<'a> Operation<'a> {
 
 impl Drop for Operation<'_> {
     fn drop(&mut self) {
-        let has_outer_timeout = *lock(&self.has_outer_timeout);
+        let has_outer_timeout = *self.has_outer_timeout.lock();
         if has_outer_timeout {
             self.end::<()>(&Err(Error::TimedOut(self.started.elapsed())));
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

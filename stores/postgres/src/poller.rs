@@ -5,9 +5,10 @@
 //! usual timeouts.
 
 use std::fmt::Write as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::settings::{self, INDEX_SCANS_ONLY};
@@ -45,7 +46,7 @@ impl Poller {
     pub(crate) async fn join_next_poll(&self, condition: Arc<str>) -> bool {
         let (found, result) = oneshot::channel();
         {
-            let mut subscribers = self.subscribers();
+            let mut subscribers = self.subscribers.lock();
             subscribers.retain(Subscriber::is_waiting);
             subscribers.push(Subscriber { condition, found });
         }
@@ -54,7 +55,7 @@ impl Poller {
 
     /// Begins a poll. It removes the subscribers, so a lock on their tables delays only one poll.
     pub(crate) fn begin(&self, condition: &str, limit: Duration) -> IdlePoll {
-        let mut subscribers = std::mem::take(&mut *self.subscribers());
+        let mut subscribers = std::mem::take(&mut *self.subscribers.lock());
         subscribers.retain(Subscriber::is_waiting);
         let mut digits = format!("({condition})::int");
         for subscriber in &subscribers {
@@ -66,12 +67,6 @@ impl Poller {
             "{settings}; SELECT CASE WHEN {NEEDS_TRANSACTION} THEN '' ELSE '' || {digits} END"
         );
         IdlePoll { sql, subscribers }
-    }
-
-    fn subscribers(&self) -> MutexGuard<'_, Vec<Subscriber>> {
-        self.subscribers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

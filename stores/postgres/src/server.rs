@@ -1,10 +1,11 @@
 //! Runs operations on the server, each within a time limit that the server enforces too.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay::{Deadline, Rng};
+use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::error::SqlState;
 
@@ -40,7 +41,7 @@ pub(crate) struct Server {
     /// Keeps the extended timeout of connection attempts at least as long as the user's time limit.
     _extended_timeout: Option<Arc<Duration>>,
     begin: Arc<str>,
-    stall: Stall,
+    may_be_stalled: Stall,
     pub(crate) poller: Arc<Poller>,
 }
 
@@ -67,7 +68,7 @@ impl fmt::Debug for Server {
 impl Server {
     pub(crate) fn new(
         borrower: Arc<Borrower>,
-        stall: Stall,
+        may_be_stalled: Stall,
         poller: Arc<Poller>,
         limit: Duration,
     ) -> Self {
@@ -82,7 +83,7 @@ impl Server {
             pool_time: None,
             limit,
             begin: begin(limit, &[]),
-            stall,
+            may_be_stalled,
             poller,
         }
     }
@@ -232,7 +233,7 @@ impl Server {
     /// Records that a connection did not respond. The next operations check for stalled commits
     /// before they write, and the idle connections get a health check.
     pub(crate) fn report_unresponsive(&self) {
-        *self.may_be_stalled() = true;
+        *self.may_be_stalled.lock() = true;
         self.borrower.check_idle(RESPONDS);
     }
 
@@ -240,12 +241,12 @@ impl Server {
     /// standby, because this commit would wait too.
     async fn connect(&self, operation: &Operation<'_>) -> Result<Connection<'_>, Error> {
         let mut connection = Connection::new(operation.in_pool(self.lend()).await?, self);
-        let may_be_stalled = *self.may_be_stalled();
+        let may_be_stalled = *self.may_be_stalled.lock();
         if may_be_stalled {
             if !connection.query_and_commit(STALLED, &[]).await?.is_empty() {
                 return Err(Error::Stalled);
             }
-            *self.may_be_stalled() = false;
+            *self.may_be_stalled.lock() = false;
         }
         Ok(connection)
     }
@@ -257,10 +258,6 @@ impl Server {
             #[cfg(feature = "saga")]
             Supply::PoolOrReserve(reserve) => reserve.lend_after_pool().await,
         }
-    }
-
-    fn may_be_stalled(&self) -> MutexGuard<'_, bool> {
-        self.stall.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

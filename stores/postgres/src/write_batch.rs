@@ -8,9 +8,10 @@
 //! A batch is only an optimisation. A write that the batch has not confirmed is sent again
 //! separately, whatever the cause. So each write must be safe to retry, as after a lost reply.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout};
@@ -130,10 +131,10 @@ impl WriteBatcher {
     fn join(&self, values: Vec<Value>) -> (Option<Arc<WriteBatch>>, Receivers) {
         let (member, receivers) = Member::new(values);
         let now = Instant::now();
-        let mut newest = lock(&self.newest);
+        let mut newest = self.newest.lock();
         let is_young = |batch: &Arc<WriteBatch>| now.duration_since(batch.began) < JOIN_WINDOW;
         if let Some(batch) = newest.upgrade().filter(is_young) {
-            let mut members = lock(&batch.members);
+            let mut members = batch.members.lock();
             if let Some(members) = members
                 .as_mut()
                 .filter(|members| members.len() < WRITES_MAX)
@@ -160,7 +161,7 @@ impl WriteBatcher {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let mut members = lock(&batch.members).take().unwrap_or_default();
+        let mut members = batch.members.lock().take().unwrap_or_default();
         members.retain(|member| !member.written.is_closed());
         if members.len() <= 1 {
             return alone(connection).await.map(Some);
@@ -251,8 +252,4 @@ fn append(columns: &mut Vec<Column>, values: Vec<Value>) {
             (Some(_), _) => unreachable!("writes of one kind have the same types"),
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

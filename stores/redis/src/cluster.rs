@@ -1,8 +1,9 @@
 //! A connection to a cluster that the store can replace.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::{fmt, io};
 
+use parking_lot::Mutex;
 use redis::aio::ConnectionLike;
 use redis::cluster::ClusterClient;
 use redis::cluster_async::ClusterConnection;
@@ -72,19 +73,14 @@ impl RedisCluster {
     }
 
     pub(crate) fn current(&self) -> ClusterConnection {
-        self.lock().clone()
+        self.shared.current.lock().clone()
     }
 
     /// Sends all further requests through `new`. Requests in flight keep the old connection open.
     pub(crate) fn replace(&self, new: ClusterConnection) {
-        let old = std::mem::replace(&mut *self.lock(), new);
+        let old = std::mem::replace(&mut *self.shared.current.lock(), new);
         // The driver stops its task here, so the lock is released first.
         drop(old);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ClusterConnection> {
-        let current = self.shared.current.lock();
-        current.unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Enforces a minimum time between two starts of a background action.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The time before which the action must not start again.
@@ -13,7 +13,7 @@ impl Interval {
     /// If the last interval is over, starts one of this length and returns true.
     pub(crate) fn start(&self, now: Instant, length: Duration) -> bool {
         // Another request is checking at the same time.
-        let Ok(mut ends) = self.0.try_lock() else {
+        let Some(mut ends) = self.0.try_lock() else {
             return false;
         };
         let is_over = ends.is_none_or(|ends| ends <= now);
@@ -25,7 +25,7 @@ impl Interval {
 
     /// Replaces the current interval.
     pub(crate) fn restart(&self, now: Instant, length: Duration) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = now.checked_add(length);
+        *self.0.lock() = now.checked_add(length);
     }
 }
 

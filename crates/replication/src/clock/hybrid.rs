@@ -2,10 +2,12 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::{lock, serde_as_text, wall_clock};
+use parking_lot::Mutex;
+
+use crate::{serde_as_text, wall_clock};
 
 use super::{LARGEST, LogicalClock, StampError, number};
 
@@ -30,7 +32,7 @@ impl HybridClock {
     /// Continues after a stamp that was saved before a restart, even if the wall clock is behind.
     #[must_use]
     pub fn after(self, saved: HybridStamp) -> Self {
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         *last = saved.max(*last);
         drop(last);
         self
@@ -47,7 +49,7 @@ impl LogicalClock for HybridClock {
 
     fn tick(&self) -> HybridStamp {
         let wall = self.wall();
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         *last = last.next().max(wall);
         *last
     }
@@ -56,7 +58,7 @@ impl LogicalClock for HybridClock {
         let (wall, max_offset) = (self.wall(), self.config.max_offset);
         // Measured from the wall clock. From the last stamp, offsets would add up with each hop.
         let by = Duration::from_millis(stamp.millis().saturating_sub(wall.millis()));
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         // A stamp in this clock's past cannot advance it. Accept it, even if the wall clock
         // has gone back.
         if by > max_offset && stamp > *last {

@@ -2,9 +2,11 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use crate::{lock, serde_as_text};
+use parking_lot::Mutex;
+
+use crate::serde_as_text;
 
 use super::{LogicalClock, StampError, check_jump, number};
 
@@ -23,7 +25,7 @@ impl LamportClock {
     /// Continues after a stamp that was saved before a restart.
     #[must_use]
     pub fn after(self, saved: LamportStamp) -> Self {
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         *last = saved.0.max(*last);
         drop(last);
         self
@@ -35,13 +37,13 @@ impl LogicalClock for LamportClock {
     const HEADER: &'static str = "lamport-stamp";
 
     fn tick(&self) -> LamportStamp {
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         *last = last.saturating_add(1);
         LamportStamp(*last)
     }
 
     fn receive(&self, stamp: LamportStamp) -> Result<LamportStamp, StampError> {
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         check_jump(*last, stamp.0)?;
         *last = stamp.0.max(*last).saturating_add(1);
         Ok(LamportStamp(*last))

@@ -4,11 +4,12 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use mainstay::ConfigError;
+use parking_lot::Mutex;
 
-use crate::{check_name, lock, serde_as_text};
+use crate::{check_name, serde_as_text};
 
 use super::{LogicalClock, StampError, check_jump, number};
 
@@ -40,7 +41,7 @@ impl VectorClock {
     /// # Errors
     /// Returns an error if the stamp has 64 other nodes.
     pub fn after(self, saved: VectorStamp) -> Result<Self, StampError> {
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         *last = self.check_capacity(last.merge(&saved)?)?;
         let own = last.0.entry(Arc::clone(&self.node)).or_default();
         *own = own.saturating_add(RESTART_GAP);
@@ -68,11 +69,11 @@ impl LogicalClock for VectorClock {
     const HEADER: &'static str = "vector-stamp";
 
     fn tick(&self) -> VectorStamp {
-        self.count_event(&mut lock(&self.last))
+        self.count_event(&mut self.last.lock())
     }
 
     fn receive(&self, stamp: VectorStamp) -> Result<VectorStamp, StampError> {
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         let by = stamp.get(&self.node).saturating_sub(last.get(&self.node));
         if by > 0 {
             return Err(StampError::OwnCounterAhead { by });

@@ -3,13 +3,11 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::ops::{Bound, Range};
-use std::sync::Mutex;
 
 use bytes::Bytes;
 use mainstay::Rng;
+use parking_lot::Mutex;
 use tower::BoxError;
-
-use crate::lock;
 
 use super::{Entry, Key, LEAVES_PER_BUCKET, ReplicaId, ReplicaStore, Tag};
 
@@ -76,7 +74,7 @@ impl MemoryStore {
     }
 
     fn view<T: Default>(&self, register: &str, view: impl FnOnce(&Contents) -> T) -> T {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         state.registers.get(register).map(view).unwrap_or_default()
     }
 }
@@ -91,7 +89,7 @@ impl ReplicaStore for MemoryStore {
     }
 
     async fn join(&self, register: &str, layout: &str) -> Result<String, BoxError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if let Some(contents) = state.registers.get(register) {
             return Ok(contents.layout.clone());
         }
@@ -111,7 +109,7 @@ impl ReplicaStore for MemoryStore {
             entry.tag,
             entry.value.as_deref().map(Bytes::copy_from_slice),
         );
-        let State { registers, bytes } = &mut *lock(&self.state);
+        let State { registers, bytes } = &mut *self.state.lock();
         let contents = registers.get_mut(register);
         let contents = contents.ok_or("the register has no layout; call `join` first")?;
         let old = contents.entries.get(key);

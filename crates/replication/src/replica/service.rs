@@ -3,14 +3,15 @@
 use std::collections::HashMap;
 use std::error::Error;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
 use mainstay::ConfigError;
+use parking_lot::Mutex;
 use tower::{BoxError, Service};
 
-use crate::{check_name, lock};
+use crate::check_name;
 
 use super::{
     Ask, Hashes, LEAVES_PER_BUCKET, MemoryStore, Node, PAGE, ReplicaId, ReplicaRequest,
@@ -85,7 +86,7 @@ impl<S: ReplicaStore> Shared<S> {
     /// Accepts only the first layout of a register. Quorums of two layouts need not overlap.
     async fn join(&self, request: &ReplicaRequest) -> Result<(), ReplicaError> {
         let (register, layout) = (&request.register, &request.layout);
-        if lock(&self.layouts).get(register) == Some(layout) {
+        if self.layouts.lock().get(register) == Some(layout) {
             return Ok(());
         }
         let stored = self.store.join(register, layout).await;
@@ -94,7 +95,7 @@ impl<S: ReplicaStore> Shared<S> {
             let sent = layout.clone();
             return Err(ReplicaError::Layout { stored, sent });
         }
-        let mut layouts = lock(&self.layouts);
+        let mut layouts = self.layouts.lock();
         if layouts.len() >= CACHED_LAYOUTS {
             layouts.clear();
         }

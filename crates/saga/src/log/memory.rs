@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::error::BoxError;
@@ -34,7 +35,7 @@ impl MemoryLog {
 
     fn with<T>(&self, name: &str, operation: impl FnOnce(&mut Table, Duration) -> T) -> T {
         let now = self.origin.elapsed();
-        let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = self.tables.lock();
         operation(tables.entry(name.to_owned()).or_default(), now)
     }
 }

@@ -10,12 +10,13 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::task::coop::unconstrained;
@@ -83,7 +84,7 @@ impl Borrower {
     /// Raises the extended timeout to at least `limit`, until the result is dropped.
     pub(crate) fn raise_extended_timeout(&self, limit: Duration) -> Option<Arc<Duration>> {
         let limit = (limit > EXTENDED_TIMEOUT).then(|| Arc::new(limit))?;
-        let mut limits = self.limits();
+        let mut limits = self.limits.lock();
         limits.retain(|each| each.strong_count() > 0);
         limits.push(Arc::downgrade(&limit));
         Some(limit)
@@ -112,18 +113,8 @@ impl Borrower {
     }
 
     fn extended_timeout(&self) -> Duration {
-        let longest = self.limits().iter().filter_map(Weak::upgrade).max();
+        let longest = self.limits.lock().iter().filter_map(Weak::upgrade).max();
         longest.map_or(EXTENDED_TIMEOUT, |limit| *limit)
-    }
-
-    fn limits(&self) -> MutexGuard<'_, Vec<Weak<Duration>>> {
-        self.limits.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn last_connected(&self) -> MutexGuard<'_, Option<Connected>> {
-        self.last_connected
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -260,10 +251,10 @@ impl<T: 'static> Checkout<T> {
                 }
             }
             Poll::Ready(Ok(_)) if self.is_extended => {
-                *self.borrower.last_connected() = Some(Connected::Extended(self.progress));
+                *self.borrower.last_connected.lock() = Some(Connected::Extended(self.progress));
             }
             Poll::Ready(Ok(_)) if self.has_grown_pool => {
-                *self.borrower.last_connected() = Some(Connected::Quick(self.progress));
+                *self.borrower.last_connected.lock() = Some(Connected::Quick(self.progress));
             }
             Poll::Ready(_) => {}
         }
@@ -275,7 +266,7 @@ impl<T: 'static> Checkout<T> {
         if self.progress.elapsed() >= self.extended_timeout {
             return false;
         }
-        let last_connected = *self.borrower.last_connected();
+        let last_connected = *self.borrower.last_connected.lock();
         match last_connected {
             // Another attempt has connected quickly meanwhile, so this one is lost.
             Some(Connected::Quick(ended)) if ended > self.progress => return false,

@@ -1,9 +1,9 @@
 //! A bounded map in this process, with a value for each recent claim.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use mainstay::idempotency::Claim;
+use parking_lot::Mutex;
 
 use super::store::owner;
 
@@ -31,7 +31,7 @@ impl<V: Copy> Recent<V> {
     }
 
     pub(super) fn insert(&self, claim: &Claim, value: V) {
-        let mut generations = self.lock();
+        let mut generations = self.0.lock();
         if generations.newer.len() >= GENERATION {
             generations.older = std::mem::take(&mut generations.newer);
         }
@@ -40,20 +40,16 @@ impl<V: Copy> Recent<V> {
 
     pub(super) fn get(&self, claim: &Claim) -> Option<V> {
         let id = id(claim);
-        let generations = self.lock();
+        let generations = self.0.lock();
         let newer = generations.newer.get(&id);
         newer.or_else(|| generations.older.get(&id)).copied()
     }
 
     pub(super) fn remove(&self, claim: &Claim) {
         let id = id(claim);
-        let mut generations = self.lock();
+        let mut generations = self.0.lock();
         generations.newer.remove(&id);
         generations.older.remove(&id);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Generations<V>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

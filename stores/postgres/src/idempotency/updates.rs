@@ -1,9 +1,9 @@
 //! Tracks how long each running renewal, finish or release has waited for the pool.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use mainstay::idempotency::Claim;
+use parking_lot::Mutex;
 
 use crate::operation::PoolTime;
 
@@ -27,7 +27,7 @@ impl Updates {
     pub(super) fn begin(&self, claim: &Claim) -> Update<'_> {
         let id = id(claim);
         let pool_time = PoolTime::default();
-        self.lock().insert(id, pool_time.clone());
+        self.0.lock().insert(id, pool_time.clone());
         Update {
             updates: self,
             id,
@@ -36,11 +36,7 @@ impl Updates {
     }
 
     pub(super) fn pool_time(&self, claim: &Claim) -> Option<PoolTime> {
-        self.lock().get(&id(claim)).cloned()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Id, PoolTime>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().get(&id(claim)).cloned()
     }
 }
 

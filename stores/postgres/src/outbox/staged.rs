@@ -5,8 +5,8 @@
 //! messages of its own process.
 
 use std::collections::HashSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The most ids that are remembered. A process may have no relay that removes them.
@@ -28,7 +28,7 @@ struct Expected {
 impl Staged {
     /// Records a message whose transaction has not committed yet.
     pub(super) fn expect(&self, id: &str) {
-        let mut expected = self.expected();
+        let mut expected = self.expected.lock();
         if expected.ids.len() < IDS_MAX {
             expected.ids.insert(id.to_owned());
         } else {
@@ -38,12 +38,12 @@ impl Staged {
 
     /// Records that a message with an unknown id may become due soon.
     pub(super) fn expect_others(&self) {
-        self.expected().has_others = true;
+        self.expected.lock().has_others = true;
     }
 
     /// Records claimed messages. Returns true if no further message is expected.
     pub(super) fn claimed<'a>(&self, ids: impl Iterator<Item = &'a str>) -> bool {
-        let mut expected = self.expected();
+        let mut expected = self.expected.lock();
         for id in ids {
             if !expected.ids.remove(id) {
                 expected.has_others = true;
@@ -54,11 +54,7 @@ impl Staged {
 
     /// Stops expecting messages. They were rolled back, or another relay has taken them.
     pub(super) fn forget(&self) {
-        *self.expected() = Expected::default();
-    }
-
-    fn expected(&self) -> MutexGuard<'_, Expected> {
-        self.expected.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.expected.lock() = Expected::default();
     }
 }
 
@@ -93,7 +89,7 @@ mod tests {
         for id in &ids {
             staged.expect(id);
         }
-        assert_eq!(staged.expected().ids.len(), IDS_MAX);
+        assert_eq!(staged.expected.lock().ids.len(), IDS_MAX);
         assert!(!staged.claimed(ids[..IDS_MAX].iter().map(String::as_str)));
     }
 }

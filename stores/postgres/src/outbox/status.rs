@@ -1,9 +1,9 @@
 //! The state of an outbox, for alerts.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -54,7 +54,7 @@ impl<P: Driver> Outbox<P> {
     pub(super) fn measure(&self, telemetry: &Telemetry, poisoned: Poisoned) {
         let mut task = JoinSet::new();
         task.spawn(measure(self.queues.clone(), telemetry.clone(), poisoned));
-        let mut gauges = self.gauges.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gauges = self.gauges.lock();
         gauges.insert(telemetry.name.to_string(), task);
     }
 }

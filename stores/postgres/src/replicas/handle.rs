@@ -156,7 +156,7 @@ impl<P: ReplicaDriver> Replicas<P> {
         if self.search.has_replicas() {
             let began = Instant::now();
             self.primary.sample().await;
-            if self.needs_lag && !self.search.policy().knows_lag(began) {
+            if self.needs_lag && !self.search.policy.lock().knows_lag(began) {
                 return Err(Reason::Lagging);
             }
         }
@@ -181,7 +181,7 @@ impl<P: ReplicaDriver> Replicas<P> {
             status => status.map_err(|_| Reason::Interrupted)?,
         };
         // Behind a pooler, the server can restart or change although the connection stays open.
-        let admitted = self.search.policy().admit_replica(status, *seen);
+        let admitted = self.search.policy.lock().admit_replica(status, *seen);
         admitted.map_err(|_| Reason::Interrupted)?;
         *seen = status.position;
         telemetry::replica_read();

@@ -100,7 +100,7 @@ impl<P: ReplicaDriver> Primary<P> {
 
     /// Returns true if the response to a query that was sent after `asked` is from the primary.
     pub(super) fn admit(&self, status: Status, seen: Position, asked: Instant) -> bool {
-        self.search.policy().admit_primary(status, seen, asked)
+        self.search.policy.lock().admit_primary(status, seen, asked)
     }
 
     /// Asks for the primary's position in the background if that is due. Waits for it only if no
@@ -108,7 +108,7 @@ impl<P: ReplicaDriver> Primary<P> {
     pub(super) async fn sample(self: &Arc<Self>) {
         let (sampled, now) = (self.sampled.notified(), Instant::now());
         let (starts, awaited_until) = {
-            let mut policy = self.search.policy();
+            let mut policy = self.search.policy.lock();
             (policy.starts_sample(now), policy.sample_awaited_until(now))
         };
         if starts {
@@ -123,7 +123,7 @@ impl<P: ReplicaDriver> Primary<P> {
         let operation = self.operation("sample");
         let result = within(CHECK_TIMEOUT, self.connect(Position::default(), &operation)).await;
         let (error, now) = (result.err(), Instant::now());
-        let has_begun_to_fail = self.search.policy().sampled(error.is_none(), now);
+        let has_begun_to_fail = self.search.policy.lock().sampled(error.is_none(), now);
         self.sampled.notify_waiters();
         if let Some(error) = error.filter(|_| has_begun_to_fail) {
             telemetry::primary_lost(&error);

@@ -2,14 +2,15 @@
 
 use std::iter;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -39,7 +40,7 @@ pub(super) struct Search<P> {
     wait: Duration,
     /// Chooses the order in which the next read tries the replicas.
     turn: AtomicUsize,
-    policy: Mutex<Policy>,
+    pub(super) policy: Mutex<Policy>,
 }
 
 impl<P: ReplicaDriver> Search<P> {
@@ -54,10 +55,6 @@ impl<P: ReplicaDriver> Search<P> {
 
     pub(super) fn has_replicas(&self) -> bool {
         !self.pools.is_empty()
-    }
-
-    pub(super) fn policy(&self) -> MutexGuard<'_, Policy> {
-        self.policy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a connection to a replica that may serve `seen`, within the wait.
@@ -93,7 +90,7 @@ impl<P: ReplicaDriver> Search<P> {
                 continue;
             };
             let now = Instant::now();
-            let Err(rejected) = self.policy().admit_read(status, seen, now) else {
+            let Err(rejected) = self.policy.lock().admit_read(status, seen, now) else {
                 return Some(loan);
             };
             *reason = rejected.max(*reason);
@@ -113,7 +110,7 @@ impl<P: ReplicaDriver> Search<P> {
             sleep(pause).await;
         }
         let now = Instant::now();
-        if self.policy().is_paused(index, now) {
+        if self.policy.lock().is_paused(index, now) {
             return (index, pause, None);
         }
         // The check outlives the read, because its result decides whether the replica is paused.
@@ -149,7 +146,7 @@ impl<P: ReplicaDriver> Search<P> {
     /// Records that a check is overdue.
     fn pause_and_probe(self: &Arc<Self>, index: usize) {
         let now = Instant::now();
-        if self.policy().overdue(index, now) {
+        if self.policy.lock().overdue(index, now) {
             tokio::spawn(Arc::clone(self).probe(index, now));
         }
     }
@@ -161,7 +158,7 @@ impl<P: ReplicaDriver> Search<P> {
             self.pools.get(index)?,
             self.wait.clamp(PROBE_TIMEOUT_MIN, REPLY_TIMEOUT),
         );
-        let is_needed = || self.policy().is_overdue(index, since).then_some(());
+        let is_needed = || self.policy.lock().is_overdue(index, since).then_some(());
         loop {
             // A pool may test a connection before it lends it, so this can hang too.
             let lent = within(limit, pool.lend()).await;
@@ -185,7 +182,7 @@ impl<P: ReplicaDriver> Search<P> {
     ) -> Option<(Loan<P::Client>, Status)> {
         let (status, now) = (checked.as_ref().map(|(_, status)| *status), Instant::now());
         let (changed, lag) = {
-            let mut policy = self.policy();
+            let mut policy = self.policy.lock();
             let lag = status.ok().and_then(|status| policy.lag(status, now));
             (policy.checked(index, status.ok(), now), lag)
         };

@@ -1,9 +1,10 @@
 //! The log of sagas.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_saga::log::{Backlog, Lane, Record, SagaLog, Status};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_postgres::Transaction;
 use tokio_postgres::types::Type;
@@ -183,10 +184,6 @@ impl PostgresLog {
         rows.iter().map(read_row).collect()
     }
 
-    fn is_idle(&self) -> MutexGuard<'_, bool> {
-        self.is_idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn read(
         &self,
         operation: &'static str,
@@ -251,11 +248,11 @@ impl SagaLog for PostgresLog {
             lease,
             limit,
         };
-        let is_idle = *self.is_idle();
+        let is_idle = *self.is_idle.lock();
         let condition = is_idle.then(|| self.statements.is_due(name, version));
         let sql = &self.statements.claim;
         let records = self.take(sql, request, None, condition.as_deref()).await?;
-        *self.is_idle() = records.is_empty();
+        *self.is_idle.lock() = records.is_empty();
         Ok(records)
     }
 
