@@ -73,7 +73,7 @@ impl<L: SagaLog> Worker<L> {
             if self.waiters.has_unclaimed() {
                 enqueue(&mut turns, Share::Awaited);
             }
-            if !self.overflow.lock().is_empty() {
+            if !self.overflow.ids.lock().is_empty() {
                 enqueue(&mut turns, Share::Started);
             }
             freed.mark_unchanged();

@@ -199,7 +199,7 @@ struct WaiterGuard<'a>(&'a Waiters, Key);
 
 impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
-        let mut state = self.0.lock();
+        let mut state = self.0.state.lock();
         state.end(&self.1, None);
         if state.waiting.is_empty() {
             // The reader ends now, and not at its next read.
@@ -242,7 +242,7 @@ impl<L: SagaLog> Reader<L> {
 impl<L> Drop for Reader<L> {
     fn drop(&mut self) {
         if let Some(worker) = &self.0 {
-            let mut state = worker.waiters.lock();
+            let mut state = worker.waiters.state.lock();
             state.has_reader = false;
             state.waiting.clear();
         }

@@ -14,9 +14,8 @@ use mainstay::coordination::{AcquireError, FencingToken, LeaseStore as _, NodeId
 use mainstay::idempotency::{
     Claim, Claimed, Fenced, Fingerprint, OnLeaseExpired, Owner, Store, StoreKey, Stored, Tombstone,
 };
-use mainstay_redis::{Error, RedisConfig, RedisConnection, RedisLease, RedisStore};
+use mainstay_redis::{Connection, Error, RedisConfig, RedisConnection, RedisLease, RedisStore};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
-use redis::aio::ConnectionManager;
 use tokio::time::{sleep, timeout};
 
 use mainstay_store_tests::redis;
@@ -35,11 +34,11 @@ fn claim(key: u8, owner: u128) -> Claim {
     }
 }
 
-fn store(connection: &ConnectionManager) -> RedisStore<ConnectionManager> {
+fn store<C: Connection>(connection: &C) -> RedisStore<C> {
     RedisStore::new(connection.clone(), RedisConfig::default())
 }
 
-fn lease(name: &str, connection: &ConnectionManager) -> RedisLease<ConnectionManager> {
+fn lease<C: Connection>(name: &str, connection: &C) -> RedisLease<C> {
     RedisLease::new(name, connection.clone(), RedisConfig::default()).unwrap()
 }
 

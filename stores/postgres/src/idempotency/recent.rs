@@ -83,7 +83,7 @@ mod tests {
             let earlier = claim(number.saturating_sub(GENERATION));
             assert_eq!(recent.get(&earlier), Some(7));
         }
-        let kept = recent.lock();
+        let kept = recent.0.lock();
         assert_eq!(kept.newer.len() + kept.older.len(), 2 * GENERATION);
     }
 }

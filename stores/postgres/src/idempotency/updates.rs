@@ -42,6 +42,6 @@ impl Updates {
 
 impl Drop for Update<'_> {
     fn drop(&mut self) {
-        self.updates.lock().remove(&self.id);
+        self.updates.0.lock().remove(&self.id);
     }
 }
