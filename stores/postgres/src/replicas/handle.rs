@@ -156,7 +156,7 @@ impl<P: ReplicaDriver> Replicas<P> {
         if self.search.has_replicas() {
             let began = Instant::now();
             self.primary.sample().await;
-            if self.needs_lag && !self.search.policy().knows_lag(began) {
+            if self.needs_lag && !self.search.policy.lock().knows_lag(began) {
                 return Err(Reason::Lagging);
             }
         }
@@ -181,7 +181,7 @@ impl<P: ReplicaDriver> Replicas<P> {
             status => status.map_err(|_| Reason::Interrupted)?,
         };
         // Behind a pooler, the server can restart or change although the connection stays open.
-        let admitted = self.search.policy().admit_replica(status, *seen);
+        let admitted = self.search.policy.lock().admit_replica(status, *seen);
         admitted.map_err(|_| Reason::Interrupted)?;
         *seen = status.position;
         telemetry::replica_read();
@@ -254,14 +254,10 @@ fn reason_to_run_again(error: &Error) -> Option<Reason> {
         // The query conflicted with the replica's WAL replay.
         _ if error.has_code("40") => Some(Reason::Interrupted),
         _ if UNSUPPORTED.iter().any(|code| error.has_code(code)) => Some(Reason::Unsupported),
-        #[cfg(feature = "sqlx")]
-        Error::Sqlx(sqlx::Error::ColumnNotFound(_) | sqlx::Error::ColumnDecode { .. }) => {
+        #[cfg(feature = "sqlx-0_9")]
+        Error::Sqlx0_9(sqlx::Error::ColumnNotFound(_) | sqlx::Error::ColumnDecode { .. }) => {
             Some(Reason::Unsupported)
         }
-        #[cfg(feature = "sqlx-0_9")]
-        Error::Sqlx0_9(
-            sqlx_0_9::Error::ColumnNotFound(_) | sqlx_0_9::Error::ColumnDecode { .. },
-        ) => Some(Reason::Unsupported),
         _ => None,
     }
 }

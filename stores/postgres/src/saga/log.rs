@@ -1,9 +1,10 @@
 //! The log of sagas.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_saga::log::{Backlog, Lane, Record, SagaLog, Status};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_postgres::Transaction;
 use tokio_postgres::types::Type;
@@ -78,19 +79,6 @@ impl PostgresLog {
         Ok(self.stage_call(saga).guard(transaction).await? == "true")
     }
 
-    /// Does the same as [`stage`](Self::stage) in a transaction of `sqlx` 0.8.
-    ///
-    /// # Errors
-    /// As [`stage`](Self::stage).
-    #[cfg(feature = "sqlx")]
-    pub async fn stage_sqlx(
-        &self,
-        transaction: &mut sqlx::PgTransaction<'_>,
-        saga: Record,
-    ) -> Result<bool, Error> {
-        Ok(self.stage_call(saga).guard_sqlx(transaction).await? == "true")
-    }
-
     /// Does the same as [`stage`](Self::stage) in a transaction of `sqlx` 0.9.
     ///
     /// # Errors
@@ -98,7 +86,7 @@ impl PostgresLog {
     #[cfg(feature = "sqlx-0_9")]
     pub async fn stage_sqlx_0_9(
         &self,
-        transaction: &mut sqlx_0_9::PgTransaction<'_>,
+        transaction: &mut sqlx::PgTransaction<'_>,
         saga: Record,
     ) -> Result<bool, Error> {
         Ok(self.stage_call(saga).guard_sqlx(transaction).await? == "true")
@@ -196,10 +184,6 @@ impl PostgresLog {
         rows.iter().map(read_row).collect()
     }
 
-    fn is_idle(&self) -> MutexGuard<'_, bool> {
-        self.is_idle.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn read(
         &self,
         operation: &'static str,
@@ -264,11 +248,11 @@ impl SagaLog for PostgresLog {
             lease,
             limit,
         };
-        let is_idle = *self.is_idle();
+        let is_idle = *self.is_idle.lock();
         let condition = is_idle.then(|| self.statements.is_due(name, version));
         let sql = &self.statements.claim;
         let records = self.take(sql, request, None, condition.as_deref()).await?;
-        *self.is_idle() = records.is_empty();
+        *self.is_idle.lock() = records.is_empty();
         Ok(records)
     }
 
@@ -330,7 +314,7 @@ impl SagaLog for PostgresLog {
         status: Status,
         after: &str,
         limit: u32,
-    ) -> Result<Option<Vec<Record>>, Error> {
+    ) -> Result<Vec<Record>, Error> {
         let parameters: [Parameter<'_>; 4] = [
             (&name, Type::TEXT),
             (&label(status), Type::TEXT),
@@ -341,8 +325,7 @@ impl SagaLog for PostgresLog {
         // The right index depends on the status, so no plan fits all calls.
         let server = self.for_callers.unprepared();
         let rows = server.query("saga_list", list, &parameters).await?;
-        let records: Result<_, _> = rows.iter().map(read_row).collect();
-        records.map(Some)
+        rows.iter().map(read_row).collect()
     }
 
     async fn get(&self, name: &str, id: &str) -> Result<Option<Record>, Error> {

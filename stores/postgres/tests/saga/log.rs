@@ -15,7 +15,7 @@ async fn conforms(pool: impl Driver, schema: &str) {
     let replicas = (0..4).map(|_| database.migrate_sagas());
     try_join_all(replicas).await.unwrap();
     let log = PostgresLog::new(&database);
-    mainstay_saga::log::check_all(&log).await.unwrap();
+    mainstay_saga::log::check(&log).await.unwrap();
     let sagas = spawn(empty(), &log, config());
     let order = async |_| sagas.start("7", 7).await?.outcome().await;
     let ended = try_join_all((0..8).map(order)).await.unwrap();
@@ -79,7 +79,7 @@ async fn tables_of_the_first_release_work_and_are_migrated() {
     }
     let database = Database::new(postgres.pool());
     let log = PostgresLog::new(&database);
-    mainstay_saga::log::check_all(&log).await.unwrap();
+    mainstay_saga::log::check(&log).await.unwrap();
     let rows = "SELECT string_agg(s::text, ' ' ORDER BY id, name) FROM mainstay.sagas s";
     let rows = async || -> String { admin.query_one(rows, &[]).await.unwrap().get(0) };
     let before = rows().await;
@@ -152,11 +152,14 @@ async fn staged_saga_starts_once_and_only_after_a_commit() {
 
     let pool = sqlx_pool(postgres.server.address(), 2);
     let mut transaction = pool.begin().await.unwrap();
-    let staged = log.stage_sqlx(&mut transaction, saga("sqlx", 1)).await;
+    let staged = log.stage_sqlx_0_9(&mut transaction, saga("sqlx", 1)).await;
     assert!(staged.unwrap());
     let call = log.stage_call(saga("any", 2));
     let (sql, arguments) = (call.sql(), call.arguments().into_iter());
-    let query = arguments.fold(sqlx::query(&sql), sqlx::query::Query::bind);
+    let query = arguments.fold(
+        sqlx::query(sqlx::AssertSqlSafe(sql)),
+        sqlx::query::Query::bind,
+    );
     query.execute(&mut *transaction).await.unwrap();
     transaction.commit().await.unwrap();
     assert_eq!(sagas.outcome("sqlx").await.unwrap(), Ended::Done(1));
