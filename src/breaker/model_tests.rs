@@ -197,7 +197,7 @@ impl Schedule {
     fn cancel(&mut self) {
         if let Some((permit, call)) = self.take() {
             self.circuit
-                .cancel(&permit, Cancellation::Dropped, self.now);
+                .cancel(&permit, Cancellation::Dropped, Duration::MAX, self.now);
             self.model.circuit_state = self.circuit.state();
             self.model.cancel(call);
         }

@@ -85,7 +85,7 @@ impl<R: Storage, K> Call<R, K> {
                 (Err(rejection.into()), CacheStatus::Shared)
             }
             CallResult::DeadlinePassed => {
-                let explain = |_: &Shared| self.layer.stack_deadline.explain();
+                let explain = |_: &Shared| self.layer.links.deadline.explain();
                 let kind = Kind::DeadlineExceeded;
                 let expired = self.guard.reject_with(kind, Executed::Unknown, explain);
                 return Err(expired.into());

@@ -8,7 +8,7 @@ use tower::Layer;
 
 use crate::classify::ByError;
 use crate::error::ConfigError;
-use crate::layer::{StackDeadline, Validate};
+use crate::layer::{StackLinks, Validate};
 use crate::value::{Name, Rng};
 
 use super::fetch::Outcome;
@@ -27,7 +27,7 @@ pub struct CacheLayer<R: Storage, K = ByError> {
     pub(super) state: Arc<State<R>>,
     pub(super) shared: Arc<Shared>,
     /// Not a part of `shared`, because stacks with different deadlines can share a cache.
-    pub(super) stack_deadline: Arc<StackDeadline>,
+    pub(super) links: Arc<StackLinks>,
 }
 
 /// The part of the state that depends on the types of keys and results.
@@ -100,7 +100,7 @@ impl<R: Storage, K> CacheLayer<R, K> {
             rng: Rng::thread(),
             shared: Arc::new(Shared::new(name, config, contents, check)),
             state,
-            stack_deadline: Arc::default(),
+            links: Arc::default(),
         })
     }
 
@@ -114,7 +114,7 @@ impl<R: Storage, K> CacheLayer<R, K> {
             rng: self.rng,
             state: self.state,
             shared: self.shared,
-            stack_deadline: self.stack_deadline,
+            links: self.links,
         }
     }
 

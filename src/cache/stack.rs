@@ -15,7 +15,7 @@ impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
     /// [classifier](CacheLayer::classify).
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn cache<Rules: Storage, Classifier>(
-        mut self,
+        self,
         mut cache: CacheLayer<Rules, Classifier>,
     ) -> ClientBuilder<
         Outer<Bodies, Cached<Around, Rules, Classifier>>,
@@ -27,7 +27,7 @@ impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
         Timeout,
         In,
     > {
-        cache.stack_deadline = self.deadline_for_cache();
+        cache.links = self.links();
         let listed = self.replace(cache.handle());
         listed.map_front(|fallback, switch, _| (fallback, switch, cache))
     }

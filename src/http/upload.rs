@@ -13,6 +13,7 @@ use tower::{Layer, Service};
 
 use crate::context::CallContext;
 use crate::error::{ConfigError, StackError};
+use crate::layer::StackLinks;
 use crate::timeout::{
     Fixed, Limit, Progress, ResponseFuture, Timeout, TimeoutHandle, TimeoutLayer,
 };
@@ -80,6 +81,10 @@ impl<L, X> UploadTimeoutLayer<L, X> {
     /// Returns a handle that changes the limit of all services of this layer, existing and new.
     pub fn handle(&self) -> TimeoutHandle {
         self.timeout.handle()
+    }
+
+    pub(crate) fn link(&mut self, links: Arc<StackLinks>) {
+        self.timeout.link(links);
     }
 }
 

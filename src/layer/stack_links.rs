@@ -1,15 +1,35 @@
-//! Lets a layer read the `deadline.total` of its stack.
+//! Lets a layer read the `deadline.total` of its stack, and whether that stack's quota is on.
 
-use std::fmt::Debug;
+use std::fmt::{self, Debug};
+use std::ops::Deref;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::context::{Attempt, Deadline};
 use crate::error::Kind;
-use crate::sync::Toggle;
+use crate::sync::{ShardedArc, Toggle};
 use crate::telemetry::explain_kind;
 use crate::time::{self, Rounded};
+
+/// The links of one stack, which its `build` connects. They belong to the value of a layer and not
+/// to its state, because several stacks can share that state.
+#[derive(Debug, Default)]
+pub struct StackLinks {
+    pub(crate) deadline: StackDeadline,
+    quota_switch: OnceLock<Arc<Toggle>>,
+}
+
+impl StackLinks {
+    pub(crate) fn link_quota(&self, switch: Arc<Toggle>) {
+        self.quota_switch.get_or_init(|| switch);
+    }
+
+    /// Returns true if the stack has a quota, and that quota is on.
+    pub(crate) fn is_quota_on(&self) -> bool {
+        self.quota_switch.get().is_some_and(|switch| switch.is_on())
+    }
+}
 
 /// The setting `deadline.total` of a stack.
 pub(crate) trait TotalTime: Debug + Send + Sync {
@@ -17,27 +37,13 @@ pub(crate) trait TotalTime: Debug + Send + Sync {
     fn total(&self) -> Duration;
 }
 
-/// A layer's link to the deadline of its stack. It does nothing in a layer without a stack.
+/// A link to the deadline of one stack. It does nothing in a layer without a stack.
 #[derive(Debug, Default)]
-pub(crate) struct StackDeadline(OnceLock<Link>);
-
-#[derive(Debug)]
-struct Link {
-    time: AssertUnwindSafe<Arc<dyn TotalTime>>,
-    /// On if stacks with different deadlines share the layer. The log then names none of them.
-    is_shared: Toggle,
-}
+pub(crate) struct StackDeadline(OnceLock<AssertUnwindSafe<Arc<dyn TotalTime>>>);
 
 impl StackDeadline {
-    /// Links the layer, unless another stack has linked it before.
     pub(crate) fn link(&self, total: Arc<dyn TotalTime>) {
-        let link = self.0.get_or_init(|| Link {
-            time: AssertUnwindSafe(Arc::clone(&total)),
-            is_shared: Toggle::new(false),
-        });
-        if !Arc::ptr_eq(&link.time, &total) {
-            link.is_shared.turn(true);
-        }
+        self.0.get_or_init(|| AssertUnwindSafe(total));
     }
 
     #[inline]
@@ -47,13 +53,12 @@ impl StackDeadline {
 
     /// Returns the time that the stack allows for a whole call.
     pub(crate) fn total(&self) -> Duration {
-        self.0.get().map_or(Duration::MAX, |link| link.time.total())
+        self.0.get().map_or(Duration::MAX, |time| time.total())
     }
 
-    /// Returns the origin of a call's deadline for the log, if the layer belongs to one stack.
+    /// Returns the origin of a call's deadline for the log, if the layer belongs to a stack.
     pub(crate) fn origin(&self) -> Option<String> {
-        let link = self.0.get().filter(|link| !link.is_shared.is_on())?;
-        Some(match link.time.total() {
+        Some(match self.0.get()?.total() {
             Duration::MAX => "this stack did not set the deadline: it comes from the caller or \
                               from another layer"
                 .to_owned(),
@@ -89,5 +94,45 @@ impl StackDeadline {
             self.explain(),
             Rounded(left)
         )
+    }
+}
+
+/// The state of a layer, with the links of one stack. Stacks that share the layer have the same
+/// state, and each has its own links. A running call reaches both through one reference.
+pub(crate) struct Linked<T> {
+    pub(crate) state: Arc<T>,
+    pub(crate) links: Arc<StackLinks>,
+}
+
+impl<T> Linked<T> {
+    /// Wraps the state of a layer that has no stack.
+    pub(crate) fn without_stack(state: T) -> ShardedArc<Self> {
+        ShardedArc::new(Self {
+            state: Arc::new(state),
+            links: Arc::default(),
+        })
+    }
+
+    /// Returns the same state with the links of another stack.
+    pub(crate) fn with_links(&self, links: Arc<StackLinks>) -> ShardedArc<Self> {
+        ShardedArc::new(Self {
+            state: Arc::clone(&self.state),
+            links,
+        })
+    }
+}
+
+impl<T> Deref for Linked<T> {
+    type Target = T;
+
+    #[inline]
+    fn deref(&self) -> &T {
+        &self.state
+    }
+}
+
+impl<T: Debug> Debug for Linked<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.state.fmt(f)
     }
 }
