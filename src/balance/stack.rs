@@ -3,11 +3,11 @@
 use tower::layer::util::Identity;
 
 use crate::error::ErrorLayer;
-use crate::stack::{ClientBuilder, Inner, Innermost};
+use crate::stack::{ClientBuilder, Inner};
 
 use super::BalanceLayer;
 
-impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Last>
+impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Around, Adapter>
     ClientBuilder<
         Out,
         Retry,
@@ -16,7 +16,7 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
         Breaker,
         BodyTimeout,
         Timeout,
-        Inner<Trace, Deadline, Last>,
+        Inner<Trace, Deadline, Around, Adapter>,
     >
 {
     /// Sends each attempt to one of several URLs; see [`balance`](crate::balance).
@@ -35,16 +35,16 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
         Breaker,
         BodyTimeout,
         Timeout,
-        Inner<Trace, Deadline, Last::Layers>,
+        Inner<Trace, Deadline, (Around, BalanceLayer<Classifier>), Adapter>,
     >
     where
-        Last: Innermost<BalanceLayer<Classifier>> + FollowsUrls,
+        Adapter: FollowsUrls,
     {
         self.known_layer(|it| it.part(layer.handle()).around_attempt(layer))
     }
 }
 
-/// The innermost layers of a stack whose transport sends a request to its URL.
+/// The error adapter of a stack whose transport sends a request to its URL.
 #[diagnostic::on_unimplemented(
     message = "a channel of tonic ignores the URL of a request",
     note = "make `Balance::grpc` the transport, with one channel for each endpoint"
@@ -53,4 +53,3 @@ pub trait FollowsUrls {}
 
 impl FollowsUrls for ErrorLayer {}
 impl FollowsUrls for Identity {}
-impl<F, E: FollowsUrls> FollowsUrls for (F, E) {}

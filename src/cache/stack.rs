@@ -1,11 +1,34 @@
 //! Adds the cache to a client stack.
 
-use crate::stack::{ClientBuilder, HasFront, Outer};
+use crate::stack::{ClientBuilder, Outer};
 
 use super::{CacheLayer, Storage};
 
-impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+impl<
+    Form,
+    Fallback,
+    Switch,
+    Cache,
+    Around,
+    Bodies,
+    Retry,
+    Mid,
+    Bulkhead,
+    Breaker,
+    BodyTimeout,
+    Timeout,
+    In,
+>
+    ClientBuilder<
+        Outer<Form, Fallback, Switch, Cache, Around, Bodies>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
 {
     /// Serves calls from stored and shared results; see [`cache`](crate::cache). It needs the
     /// feature `cache`.
@@ -18,7 +41,7 @@ impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
         self,
         mut cache: CacheLayer<Rules, Classifier>,
     ) -> ClientBuilder<
-        Outer<Bodies, Cached<Around, Rules, Classifier>>,
+        Outer<Form, Fallback, Switch, CacheLayer<Rules, Classifier>, Around, Bodies>,
         Retry,
         Mid,
         Bulkhead,
@@ -29,9 +52,6 @@ impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
     > {
         cache.links = self.links();
         let listed = self.replace(cache.handle());
-        listed.map_front(|fallback, switch, _| (fallback, switch, cache))
+        listed.map_outer(|outer| outer.with_cache(cache))
     }
 }
-
-type Cached<A, P, N> =
-    <A as HasFront>::With<<A as HasFront>::Fallback, <A as HasFront>::Switch, CacheLayer<P, N>>;

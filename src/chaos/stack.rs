@@ -1,10 +1,10 @@
 //! Adds fault injection to a client stack.
 
-use crate::stack::{ClientBuilder, Inner, Innermost};
+use crate::stack::{ClientBuilder, Inner};
 
 use super::ChaosLayer;
 
-impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Last>
+impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Around, Adapter>
     ClientBuilder<
         Out,
         Retry,
@@ -13,7 +13,7 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
         Breaker,
         BodyTimeout,
         Timeout,
-        Inner<Trace, Deadline, Last>,
+        Inner<Trace, Deadline, Around, Adapter>,
     >
 {
     /// Injects faults into the attempts; see [`chaos`](crate::chaos). It needs the feature `chaos`.
@@ -32,11 +32,8 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
         Breaker,
         BodyTimeout,
         Timeout,
-        Inner<Trace, Deadline, Last::Layers>,
-    >
-    where
-        Last: Innermost<ChaosLayer<Respond, Filter>>,
-    {
+        Inner<Trace, Deadline, (Around, ChaosLayer<Respond, Filter>), Adapter>,
+    > {
         self.known_layer(|it| it.part(layer.handle()).around_attempt(layer))
     }
 }

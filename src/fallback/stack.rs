@@ -7,13 +7,36 @@ use crate::breaker::BreakerLayer;
 use crate::context::Ambient;
 use crate::http::{RequestContext, SafeMethods};
 use crate::retry::{Declared, RetryHandle, RetryLayer, UserRules};
-use crate::stack::{ClientBuilder, CopyBody, HasFront, Outer, WithStackRules};
+use crate::stack::{ClientBuilder, CopyBody, Outer, WithStackRules};
 
 use super::policy::Coverage;
 use super::{FallbackLayer, Http, Safe};
 
-impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+impl<
+    Form,
+    Fallback,
+    Switch,
+    Cache,
+    Around,
+    Bodies,
+    Retry,
+    Mid,
+    Bulkhead,
+    Breaker,
+    BodyTimeout,
+    Timeout,
+    In,
+>
+    ClientBuilder<
+        Outer<Form, Fallback, Switch, Cache, Around, Bodies>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
 {
     /// Responds with `answer` while the service is down; see [`fallback`](crate::fallback). It is
     /// the outermost layer, and uses the classifier and the safe requests of the retry layer.
@@ -26,7 +49,7 @@ impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
         self,
         answer: Answer,
     ) -> ClientBuilder<
-        Outer<Bodies, Around::With<FallbackLayer<Answer>, Around::Switch, Around::Cache>>,
+        Outer<Form, FallbackLayer<Answer>, Switch, Cache, Around, Bodies>,
         Retry,
         Mid,
         Bulkhead,
@@ -37,7 +60,7 @@ impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
     > {
         let layer = FallbackLayer::new(self.name().clone(), answer);
         let builder = self.replace(layer.handle());
-        builder.map_front(|_, switch, cache| (layer, switch, cache))
+        builder.map_outer(|outer| outer.with_fallback(layer))
     }
 }
 

@@ -2,14 +2,10 @@
 
 #![expect(clippy::type_complexity, reason = "the types of the layers")]
 
-use tower::layer::util::Identity;
-
-use crate::error::ErrorLayer;
 #[cfg(feature = "idempotency")]
 use crate::{http::PostAndPatch, idempotency::IdempotencyKeyLayer};
 
-use super::StackBuilder;
-use super::client::{ClientBuilder, Inner, Outer};
+use super::{ClientBuilder, Inner, Outer, StackBuilder};
 
 impl<Layers> StackBuilder<Layers> {
     /// Lets `add` insert one of mainstay's layers where custom layers go. Unlike a custom layer, it
@@ -23,8 +19,31 @@ impl<Layers> StackBuilder<Layers> {
     }
 }
 
-impl<Around, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+impl<
+    Form,
+    Fallback,
+    Switch,
+    Cache,
+    Around,
+    Bodies,
+    Retry,
+    Mid,
+    Bulkhead,
+    Breaker,
+    BodyTimeout,
+    Timeout,
+    In,
+>
+    ClientBuilder<
+        Outer<Form, Fallback, Switch, Cache, Around, Bodies>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
 {
     /// Adds a layer that sees each call once, outside of the deadline and the retries. Use it to
     /// add a request id, for example. A layer that is added later goes inside, as with tower's
@@ -46,7 +65,7 @@ impl<Around, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
         mut self,
         layer: New,
     ) -> ClientBuilder<
-        Outer<Bodies, (Around, New)>,
+        Outer<Form, Fallback, Switch, Cache, (Around, New), Bodies>,
         Retry,
         Mid,
         Bulkhead,
@@ -56,7 +75,7 @@ impl<Around, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
         In,
     > {
         self.has_custom_layers = true;
-        self.map_outer(|(around, deadline, bodies)| ((around, layer), deadline, bodies))
+        self.map_outer(|outer| outer.with_around(layer))
     }
 
     /// Adds an `Idempotency-Key` to each POST and PATCH that has none, so that the stack retries
@@ -72,7 +91,7 @@ impl<Around, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
     pub fn idempotency_keys(
         self,
     ) -> ClientBuilder<
-        Outer<Bodies, (Around, IdempotencyKeyLayer<PostAndPatch>)>,
+        Outer<Form, Fallback, Switch, Cache, (Around, IdempotencyKeyLayer<PostAndPatch>), Bodies>,
         Retry,
         Mid,
         Bulkhead,
@@ -86,33 +105,7 @@ impl<Around, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
     }
 }
 
-// The builder methods for fallback, switch and cache are in the modules of those layers.
-impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-{
-    /// Changes the fallback, the switch and the cache. A layer that is left out is `Identity`.
-    pub(crate) fn map_front<Fallback, Switch, Cache>(
-        self,
-        change: impl FnOnce(
-            Around::Fallback,
-            Around::Switch,
-            Around::Cache,
-        ) -> (Fallback, Switch, Cache),
-    ) -> ClientBuilder<
-        Outer<Bodies, Around::With<Fallback, Switch, Cache>>,
-        Retry,
-        Mid,
-        Bulkhead,
-        Breaker,
-        BodyTimeout,
-        Timeout,
-        In,
-    > {
-        self.map_outer(|(around, deadline, bodies)| (around.map_front(change), deadline, bodies))
-    }
-}
-
-impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Last>
+impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Around, Adapter>
     ClientBuilder<
         Out,
         Retry,
@@ -121,15 +114,14 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
         Breaker,
         BodyTimeout,
         Timeout,
-        Inner<Trace, Deadline, Last>,
+        Inner<Trace, Deadline, Around, Adapter>,
     >
 {
     /// Adds a layer that sees each attempt, next to the transport. Use it to add a signature or a
     /// token that expires. A layer that is added later goes inside.
     ///
     /// The layer's time counts towards the timeout, and the breaker and the retry classify its
-    /// results. Its service must be `Clone`, and must keep the error type. Call
-    /// [`own_error`](Self::own_error) before this method.
+    /// results. Its service must be `Clone`, and must keep the error type.
     pub fn around_attempt<New>(
         mut self,
         layer: New,
@@ -141,124 +133,9 @@ impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, 
         Breaker,
         BodyTimeout,
         Timeout,
-        Inner<Trace, Deadline, Last::Layers>,
-    >
-    where
-        Last: Innermost<New>,
-    {
+        Inner<Trace, Deadline, (Around, New), Adapter>,
+    > {
         self.has_custom_layers = true;
-        self.has_attempt_layers = true;
-        self.map_inner(|(trace, deadline, errors)| (trace, deadline, errors.below(layer)))
-    }
-}
-
-/// The outermost layers of a client that has a fallback, a switch or a cache: the error conversion
-/// `A`, and then those three. This tuple replaces `A` in [`Outer`].
-pub type Front<F = Identity, W = Identity, C = Identity, A = Identity> = (A, F, W, C);
-
-/// The layers outside of the deadline. Their [`Front`] stays outside of those of `around_call`.
-pub trait HasFront {
-    type Fallback;
-    type Switch;
-    type Cache;
-    type With<F, W, C>;
-
-    fn map_front<F, W, C>(
-        self,
-        change: impl FnOnce(Self::Fallback, Self::Switch, Self::Cache) -> (F, W, C),
-    ) -> Self::With<F, W, C>;
-}
-
-/// The outermost layer, which converts errors to the type that the caller expects.
-pub trait ErrorForm {}
-
-impl ErrorForm for Identity {}
-
-#[cfg(feature = "tonic")]
-impl ErrorForm for crate::grpc::StatusLayer {}
-
-impl<A: ErrorForm> HasFront for A {
-    type Fallback = Identity;
-    type Switch = Identity;
-    type Cache = Identity;
-    type With<F, W, C> = Front<F, W, C, A>;
-
-    fn map_front<F, W, C>(
-        self,
-        change: impl FnOnce(Identity, Identity, Identity) -> (F, W, C),
-    ) -> Self::With<F, W, C> {
-        (self, Identity::new(), Identity::new(), Identity::new()).map_front(change)
-    }
-}
-
-impl<A, Fallback, Switch, Cache> HasFront for Front<Fallback, Switch, Cache, A> {
-    type Fallback = Fallback;
-    type Switch = Switch;
-    type Cache = Cache;
-    type With<F, W, C> = Front<F, W, C, A>;
-
-    fn map_front<F, W, C>(
-        self,
-        change: impl FnOnce(Fallback, Switch, Cache) -> (F, W, C),
-    ) -> Self::With<F, W, C> {
-        let (error_form, fallback, switch, cache) = self;
-        let (fallback, switch, cache) = change(fallback, switch, cache);
-        (error_form, fallback, switch, cache)
-    }
-}
-
-impl<A: HasFront, N> HasFront for (A, N) {
-    type Fallback = A::Fallback;
-    type Switch = A::Switch;
-    type Cache = A::Cache;
-    type With<F, W, C> = (A::With<F, W, C>, N);
-
-    fn map_front<F, W, C>(
-        self,
-        change: impl FnOnce(A::Fallback, A::Switch, A::Cache) -> (F, W, C),
-    ) -> Self::With<F, W, C> {
-        let (outer, inner) = self;
-        (outer.map_front(change), inner)
-    }
-}
-
-/// The innermost layers of a client. The error adapter stays next to the transport when the layer
-/// `N` is added.
-#[doc(hidden)]
-pub trait Innermost<N> {
-    /// Both layers, the outer one first.
-    type Layers;
-
-    /// Puts `layer` outside of the layer next to the transport.
-    fn below(self, layer: N) -> Self::Layers;
-}
-
-/// A layer that adapts the transport's error.
-pub trait Adapter {}
-
-impl Adapter for ErrorLayer {}
-
-impl Adapter for Identity {}
-
-#[cfg(feature = "tonic")]
-impl Adapter for crate::grpc::ChannelLayer {}
-
-#[cfg(feature = "tonic")]
-impl Adapter for crate::grpc::BoxedErrorsLayer {}
-
-impl<N, E: Adapter> Innermost<N> for E {
-    type Layers = (N, E);
-
-    fn below(self, layer: N) -> Self::Layers {
-        (layer, self)
-    }
-}
-
-impl<N, F, E: Innermost<N>> Innermost<N> for (F, E) {
-    type Layers = (F, E::Layers);
-
-    fn below(self, layer: N) -> Self::Layers {
-        let (outer, inner) = self;
-        (outer, inner.below(layer))
+        self.map_inner(|inner| inner.with_around(layer))
     }
 }

@@ -9,10 +9,33 @@ use crate::error::ConfigError;
 use crate::grpc::{IdempotentMethods, KeyedWrite};
 use crate::idempotency::{IdempotencyKey, IdempotencyKeyLayer, Which};
 
-use super::client::{ClientBuilder, Outer};
+use super::{ClientBuilder, Outer};
 
-impl<Around, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+impl<
+    Form,
+    Fallback,
+    Switch,
+    Cache,
+    Around,
+    Bodies,
+    Retry,
+    Mid,
+    Bulkhead,
+    Breaker,
+    BodyTimeout,
+    Timeout,
+    In,
+>
+    ClientBuilder<
+        Outer<Form, Fallback, Switch, Cache, Around, Bodies>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
 {
     /// Lists the writes of a [tonic client](super::Stack::tonic_client) that the server runs once
     /// for each idempotency key. It needs the features `tonic` and `idempotency`.
@@ -43,7 +66,7 @@ impl<Around, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
         mut self,
         methods: impl IntoIterator<Item: Into<String>>,
     ) -> ClientBuilder<
-        Outer<Bodies, (Around, KeyedWritesLayer)>,
+        Outer<Form, Fallback, Switch, Cache, (Around, KeyedWritesLayer), Bodies>,
         Retry,
         Mid,
         Bulkhead,
@@ -53,7 +76,7 @@ impl<Around, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
         In,
     >
     where
-        Around: IsTonic,
+        Form: IsTonic,
     {
         if self.has_wildcard_reads {
             let allowed = "single methods, in a client with `keyed_writes`";
@@ -86,7 +109,7 @@ fn parse_exact_methods(
     }
 }
 
-/// The outermost layers of a tonic client.
+/// The outermost layer of a tonic client.
 #[diagnostic::on_unimplemented(
     message = "`keyed_writes` is for a stack of `Stack::tonic_client`",
     note = "in an HTTP client, use `.idempotency_keys()`"
@@ -94,10 +117,6 @@ fn parse_exact_methods(
 pub trait IsTonic {}
 
 impl IsTonic for crate::grpc::StatusLayer {}
-
-impl<A: IsTonic, N> IsTonic for (A, N) {}
-
-impl<F, W, C, A: IsTonic> IsTonic for super::Front<F, W, C, A> {}
 
 /// The layer that [`keyed_writes`](ClientBuilder::keyed_writes) adds.
 #[derive(Clone, Debug)]

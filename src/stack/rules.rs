@@ -6,8 +6,7 @@ use tower::layer::util::Identity;
 use crate::bulkhead::BulkheadLayer;
 use crate::retry::RetryLayer;
 
-use super::custom_layers::ErrorForm;
-use super::{Client, Front, Outer};
+use super::Client;
 
 /// A layer that uses the classifier or other rules of the retry layer `R`: a hedge or a throttle.
 #[diagnostic::on_unimplemented(
@@ -40,39 +39,11 @@ pub trait WithStackRules<R, C> {
     fn with_stack_rules(self, retry: &R, breaker: &C) -> Self::Layer;
 }
 
-impl<R, C, A: ErrorForm> WithStackRules<R, C> for A {
+impl<R, C> WithStackRules<R, C> for Identity {
     type Layer = Self;
 
     fn with_stack_rules(self, _: &R, _: &C) -> Self {
         self
-    }
-}
-
-impl<R, C, A: WithStackRules<R, C>, B> WithStackRules<R, C> for Outer<B, A> {
-    type Layer = Outer<B, A::Layer>;
-
-    fn with_stack_rules(self, retry: &R, breaker: &C) -> Self::Layer {
-        let (around, deadline, bodies) = self;
-        (around.with_stack_rules(retry, breaker), deadline, bodies)
-    }
-}
-
-impl<R, C, A: WithStackRules<R, C>, N> WithStackRules<R, C> for (A, N) {
-    type Layer = (A::Layer, N);
-
-    fn with_stack_rules(self, retry: &R, breaker: &C) -> Self::Layer {
-        let (outer, inner) = self;
-        (outer.with_stack_rules(retry, breaker), inner)
-    }
-}
-
-impl<R, C, F: WithStackRules<R, C>, W, H, A> WithStackRules<R, C> for Front<F, W, H, A> {
-    type Layer = Front<F::Layer, W, H, A>;
-
-    fn with_stack_rules(self, retry: &R, breaker: &C) -> Self::Layer {
-        let (error_form, fallback, switch, cache) = self;
-        let fallback = fallback.with_stack_rules(retry, breaker);
-        (error_form, fallback, switch, cache)
     }
 }
 

@@ -1,11 +1,34 @@
 //! Adds the switch to a client stack.
 
-use crate::stack::{ClientBuilder, HasFront, Outer};
+use crate::stack::{ClientBuilder, Outer};
 
 use super::SwitchLayer;
 
-impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+impl<
+    Form,
+    Fallback,
+    Switch,
+    Cache,
+    Around,
+    Bodies,
+    Retry,
+    Mid,
+    Bulkhead,
+    Breaker,
+    BodyTimeout,
+    Timeout,
+    In,
+>
+    ClientBuilder<
+        Outer<Form, Fallback, Switch, Cache, Around, Bodies>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
 {
     /// Rejects the calls for which a feature is off; see [`switch`](crate::switch). It is inside
     /// the fallback, and outside of all other layers.
@@ -14,7 +37,7 @@ impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
         self,
         layer: SwitchLayer<User>,
     ) -> ClientBuilder<
-        Outer<Bodies, Around::With<Around::Fallback, SwitchLayer<User>, Around::Cache>>,
+        Outer<Form, Fallback, SwitchLayer<User>, Cache, Around, Bodies>,
         Retry,
         Mid,
         Bulkhead,
@@ -24,6 +47,6 @@ impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
         In,
     > {
         let builder = self.replace(layer.handle());
-        builder.map_front(|fallback, _, cache| (fallback, layer, cache))
+        builder.map_outer(|outer| outer.with_switch(layer))
     }
 }

@@ -144,16 +144,18 @@ fn second_layer_of_a_kind_is_an_error_in_any_order() -> Result<(), BoxError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn own_error_never_drops_a_layer_silently() -> Result<(), BoxError> {
+async fn own_error_keeps_the_layers_in_either_order() -> Result<(), BoxError> {
     let log = Log::default();
-    let late = Stack::client("stock").around_attempt(mark::<()>("sign", &log));
-    assert_eq!(late.own_error().build().unwrap_err().field(), "own_error");
-
-    let stack = Stack::client("stock").own_error();
-    let stack = stack.around_attempt(mark("sign", &log)).build()?;
-    let client = stack.service(flaky(&Log::default()).map_err(BoxError::from));
-    client.oneshot(request("POST")).await?;
-    assert_eq!(taken(&log), ["sign 1"]);
+    let transport = || flaky(&Log::default()).map_err(BoxError::from);
+    let early = Stack::client("stock").own_error();
+    let early = early.around_attempt(mark("sign", &log)).build()?;
+    let late = Stack::client("stock").around_attempt(mark("sign", &log));
+    let late = late.own_error().build()?;
+    for client in [early.boxed(transport()), late.boxed(transport())] {
+        let response: Result<_, BoxError> = client.oneshot(request("POST")).await;
+        response?;
+        assert_eq!(taken(&log), ["sign 1"]);
+    }
     Ok(())
 }
 
