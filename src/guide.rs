@@ -936,7 +936,6 @@ pub mod idempotency {}
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[errors.md]: crate::guide::errors",
-    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
     cfg_attr(
         not(feature = "test-util"),
         doc = "[mainstay::test_util]: crate::guide::features"
