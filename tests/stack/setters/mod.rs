@@ -321,6 +321,7 @@ fn table_has_every_setter_that_takes_a_value_or_a_layer() {
         "known_layer",
         "own_error",
         "part",
+        "trace_span",
     ];
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let in_stack = fs::read_dir(source.join("stack")).unwrap();

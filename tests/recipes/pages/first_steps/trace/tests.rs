@@ -33,7 +33,7 @@ fn current_id() -> Option<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn warning_has_the_id_only_with_the_middleware() {
+async fn warning_has_the_id_only_with_the_span() {
     let routes = || Router::new().route("/", get(async || tracing::warn!("sold out")));
     let stack = mainstay::stack::Stack::server("shop").build().unwrap();
     for (app, expected) in [
@@ -43,6 +43,36 @@ async fn warning_has_the_id_only_with_the_middleware() {
         let (log, _default) = Log::capture("warn");
         send_traced(&app, "/").await;
         assert_eq!(has_id(&log, "sold out"), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn filter_of_own_crates_must_also_name_mainstay() {
+    let handler = async || tracing::warn!(target: "shop", "sold out");
+    let app = traced(Router::new().route("/", get(handler))).unwrap();
+    for (filter, expected) in [("shop=info", false), ("shop=info,mainstay=error", true)] {
+        let (log, _default) = Log::capture(filter);
+        send_traced(&app, "/").await;
+        assert_eq!(has_id(&log, "sold out"), expected, "{filter}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn span_covers_a_custom_layer_in_either_order() {
+    let own = tower::util::MapRequestLayer::new(|request: Request| {
+        tracing::warn!("in the layer");
+        request
+    });
+    let server = || mainstay::stack::Stack::server("shop");
+    let early = server().trace_span().around_handler(own.clone());
+    let late = server().around_handler(own).trace_span();
+    for app in [
+        routes().layer(early.build().unwrap()),
+        routes().layer(late.build().unwrap()),
+    ] {
+        let (log, _default) = Log::capture("warn");
+        send_traced(&app, "/ok").await;
+        assert!(has_id(&log, "in the layer"));
     }
 }
 

@@ -7,8 +7,7 @@ use crate::first_steps::trace::tests::{ID, traceparent};
 
 #[tokio::test]
 async fn lines_inside_the_stack_have_the_callers_id() {
-    // The generated service logs nothing, so the test reads the lines of `TraceLayer`.
-    let (log, _default) = Log::capture("warn,tower_http=debug");
+    let (log, _default) = Log::capture("info");
     let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let url = format!("http://{}", incoming.local_addr().unwrap());
     tokio::spawn(super::server().unwrap().serve_with_incoming(incoming));
@@ -20,6 +19,6 @@ async fn lines_inside_the_stack_have_the_callers_id() {
     client.check(request).await.unwrap();
 
     let lines = log.lines_with("processing request");
-    assert_eq!(lines.len(), 2, "{lines:?}");
+    assert_eq!(lines.len(), 1, "{lines:?}");
     assert!(lines.iter().all(|line| line.contains(ID)), "{lines:?}");
 }
