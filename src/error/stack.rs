@@ -39,7 +39,8 @@ use super::{Rejection, boxed};
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot hold the rejections of mainstay's layers",
     label = "the service below fails with `{Self}`, which cannot hold a `mainstay::Rejection`",
-    note = "with axum, write `.layer(mainstay::http::route(layers))`, for one layer or a tuple. Create each with `::http`, as in `BreakerLayer::http(..)`: with `::new`, a 500 counts as a success",
+    note = "if a `Stack` is inside `route(..)`, remove `route`: write `.layer(stack)`",
+    note = "with axum, wrap single layers: write `.layer(mainstay::http::route(layers))`, for one layer or a tuple. Create each with `::http`, as in `BreakerLayer::http(..)`: with `::new`, a 500 counts as a success",
     note = "with tonic, write `mainstay::grpc::server(layers).layer(service)` or `mainstay::grpc::channel(layers).layer(channel)`; both need the feature `tonic`. Create each layer with `::grpc`: `::new` ignores gRPC statuses",
     note = "a retry for tonic must list the methods that may run twice: `RetryLayer::grpc(..)?.replay(mainstay::grpc::IdempotentMethods::new([\"/package.Service/Method\"])?)`",
     note = "with poem, add `tower::util::MapErrLayer::new(tower::BoxError::from)` as the innermost layer: `error::layer()` would turn poem's errors, such as a 404, into a 500",

@@ -56,6 +56,10 @@ fn stack_below_handle_error(app: Router) -> Router {
     app.layer((HandleErrorLayer::new(handle), Stack::server("api").build().unwrap()))
 }
 
+fn stack_inside_route(app: Router) -> Router {
+    app.layer(mainstay::http::route(Stack::server("api").build().unwrap()))
+}
+
 fn stack_above_trace_layer(app: Router) -> Router {
     app.layer((Stack::server("api").build().unwrap(), TraceLayer::new_for_http()))
 }
