@@ -27,7 +27,7 @@ pub struct CacheLayer<R: Storage, K = ByError> {
     pub(super) state: Arc<State<R>>,
     pub(super) shared: Arc<Shared>,
     /// Not a part of `shared`, because stacks with different deadlines can share a cache.
-    pub(super) links: Arc<StackLinks>,
+    pub(crate) links: Arc<StackLinks>,
 }
 
 /// The part of the state that depends on the types of keys and results.

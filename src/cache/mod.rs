@@ -197,8 +197,6 @@ mod policy;
 mod protocols;
 mod rules;
 mod service;
-#[cfg(feature = "stack")]
-mod stack;
 mod store;
 
 pub use by_key::ByKey;

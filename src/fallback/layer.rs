@@ -21,15 +21,15 @@ use super::{Fallback, FallbackConfig};
 /// and `R` the rule for [safe](super::Safe) requests.
 #[derive(Clone, Debug)]
 pub struct FallbackLayer<A, K = ByError, R = bool> {
-    pub(super) shared: ShardedArc<Shared>,
-    pub(super) answer: A,
-    pub(super) classify: K,
-    pub(super) safe: R,
+    pub(crate) shared: ShardedArc<Shared>,
+    pub(crate) answer: A,
+    pub(crate) classify: K,
+    pub(crate) safe: R,
 }
 
 /// State that all services of one layer share.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(crate) struct Shared {
     pub(super) enabled: Toggle,
     calls: Calls,
     responded: [(&'static str, Counter); 4],

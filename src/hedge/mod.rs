@@ -103,8 +103,6 @@ mod policy;
 #[cfg(feature = "http")]
 mod protocols;
 mod service;
-#[cfg(feature = "stack")]
-mod stack;
 
 pub use config::HedgeConfig;
 pub use future::ResponseFuture;

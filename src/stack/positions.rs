@@ -46,7 +46,7 @@ impl<Form, Bodies> Outer<Form, Identity, Identity, Identity, Identity, Bodies> {
 impl<Form, Fallback, Switch, Cache, Around, Bodies>
     Outer<Form, Fallback, Switch, Cache, Around, Bodies>
 {
-    pub(crate) fn with_fallback<New>(
+    pub(super) fn with_fallback<New>(
         self,
         fallback: New,
     ) -> Outer<Form, New, Switch, Cache, Around, Bodies> {
@@ -61,7 +61,7 @@ impl<Form, Fallback, Switch, Cache, Around, Bodies>
         }
     }
 
-    pub(crate) fn with_switch<New>(
+    pub(super) fn with_switch<New>(
         self,
         switch: New,
     ) -> Outer<Form, Fallback, New, Cache, Around, Bodies> {
@@ -77,7 +77,7 @@ impl<Form, Fallback, Switch, Cache, Around, Bodies>
     }
 
     #[cfg(feature = "cache")]
-    pub(crate) fn with_cache<New>(
+    pub(super) fn with_cache<New>(
         self,
         cache: New,
     ) -> Outer<Form, Fallback, Switch, New, Around, Bodies> {
@@ -93,7 +93,7 @@ impl<Form, Fallback, Switch, Cache, Around, Bodies>
     }
 
     /// Adds `layer` inside of the earlier custom layers.
-    pub(crate) fn with_around<New>(
+    pub(super) fn with_around<New>(
         self,
         layer: New,
     ) -> Outer<Form, Fallback, Switch, Cache, (Around, New), Bodies> {
@@ -108,7 +108,7 @@ impl<Form, Fallback, Switch, Cache, Around, Bodies>
         }
     }
 
-    pub(crate) fn with_bodies<New>(
+    pub(super) fn with_bodies<New>(
         self,
         bodies: New,
     ) -> Outer<Form, Fallback, Switch, Cache, Around, New> {
@@ -177,7 +177,7 @@ impl<Deadline, Adapter> Inner<Identity, Deadline, Identity, Adapter> {
 }
 
 impl<Trace, Deadline, Around, Adapter> Inner<Trace, Deadline, Around, Adapter> {
-    pub(crate) fn with_trace<New>(self, trace: New) -> Inner<New, Deadline, Around, Adapter> {
+    pub(super) fn with_trace<New>(self, trace: New) -> Inner<New, Deadline, Around, Adapter> {
         Inner {
             trace,
             deadline: self.deadline,
@@ -186,7 +186,7 @@ impl<Trace, Deadline, Around, Adapter> Inner<Trace, Deadline, Around, Adapter> {
         }
     }
 
-    pub(crate) fn with_deadline<New>(self, deadline: New) -> Inner<Trace, New, Around, Adapter> {
+    pub(super) fn with_deadline<New>(self, deadline: New) -> Inner<Trace, New, Around, Adapter> {
         Inner {
             trace: self.trace,
             deadline,
@@ -196,7 +196,7 @@ impl<Trace, Deadline, Around, Adapter> Inner<Trace, Deadline, Around, Adapter> {
     }
 
     /// Adds `layer` inside of the earlier custom layers.
-    pub(crate) fn with_around<New>(
+    pub(super) fn with_around<New>(
         self,
         layer: New,
     ) -> Inner<Trace, Deadline, (Around, New), Adapter> {
@@ -208,7 +208,7 @@ impl<Trace, Deadline, Around, Adapter> Inner<Trace, Deadline, Around, Adapter> {
         }
     }
 
-    pub(crate) fn with_adapter<New>(self, adapter: New) -> Inner<Trace, Deadline, Around, New> {
+    pub(super) fn with_adapter<New>(self, adapter: New) -> Inner<Trace, Deadline, Around, New> {
         Inner {
             trace: self.trace,
             deadline: self.deadline,

@@ -80,8 +80,6 @@ mod layer;
 #[cfg(feature = "http")]
 mod protocols;
 mod service;
-#[cfg(feature = "stack")]
-mod stack;
 
 pub use config::SwitchConfig;
 pub use layer::{NoUser, Switch, SwitchLayer};

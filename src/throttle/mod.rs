@@ -90,8 +90,6 @@ mod policy;
 #[cfg(feature = "http")]
 mod protocols;
 mod service;
-#[cfg(feature = "stack")]
-mod stack;
 
 pub use config::ThrottleConfig;
 pub use layer::{ThrottleHandle, ThrottleLayer, ThrottleSnapshot};

@@ -51,14 +51,10 @@ pub(crate) fn of(tree: &Tree, module: &str) -> Option<Level> {
         .or_else(|| is_folder().then_some(Level::Pattern))
 }
 
-/// Returns the level of a file that joins its pattern to a higher level.
+/// Returns the level of a file that joins its pattern to the adapters.
 fn joined(tree: &Tree, file: &Source) -> Option<Level> {
-    let level = match file.stem() {
-        "protocols" => Level::Adapter,
-        "stack" => Level::Stack,
-        _ => return None,
-    };
-    (of(tree, file.module()) == Some(Level::Pattern)).then_some(level)
+    let is_in_pattern = of(tree, file.module()) == Some(Level::Pattern);
+    (is_in_pattern && file.stem() == "protocols").then_some(Level::Adapter)
 }
 
 /// Returns true if a module of one level may use a module of the level `used`.

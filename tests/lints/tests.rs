@@ -85,7 +85,11 @@ fn only_protocols_and_stack_of_a_pattern_use_higher_levels() {
         "use crate::stack::X;",
         &["src/retry/protocols.rs:1: `retry` uses `crate::stack`"],
     );
-    with("src/retry/stack.rs", "use crate::stack::X;", &[]);
+    with(
+        "src/retry/stack.rs",
+        "use crate::stack::X;",
+        &["src/retry/stack.rs:1: `retry` uses `crate::stack`"],
+    );
     with(
         "src/error/stack.rs",
         "use crate::stack::X;",

@@ -324,13 +324,9 @@ fn table_has_every_setter_that_takes_a_value_or_a_layer() {
         "trace_span",
     ];
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let in_stack = fs::read_dir(source.join("stack")).unwrap();
-    let in_stack = in_stack.map(|file| file.unwrap().path());
-    let in_patterns = fs::read_dir(source).unwrap();
-    let in_patterns = in_patterns.map(|folder| folder.unwrap().path().join("stack.rs"));
-    let texts = in_stack
-        .chain(in_patterns)
-        .filter_map(|path| fs::read_to_string(path).ok());
+    let folders = ["stack", "stack/optional"].map(|it| fs::read_dir(source.join(it)).unwrap());
+    let files = folders.into_iter().flatten();
+    let texts = files.filter_map(|file| fs::read_to_string(file.unwrap().path()).ok());
     let mut setters: Vec<String> = texts.flat_map(|text| setters_in(&text)).collect();
     assert!(setters.len() > 40, "{setters:?}");
     let rows = table();

@@ -2,10 +2,9 @@
 
 use tower::layer::util::Identity;
 
+use crate::balance::BalanceLayer;
 use crate::error::ErrorLayer;
 use crate::stack::{ClientBuilder, Inner};
-
-use super::BalanceLayer;
 
 impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Around, Adapter>
     ClientBuilder<

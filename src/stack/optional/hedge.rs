@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use crate::hedge::{HedgeConfig, HedgeLayer};
 use crate::retry::RetryLayer;
-use crate::stack::{ClientBuilder, Middle, WithRulesOf, expect_valid};
-
-use super::{HedgeConfig, HedgeLayer};
+use crate::stack::builder::expect_valid;
+use crate::stack::rules::WithRulesOf;
+use crate::stack::{ClientBuilder, Middle};
 
 impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout, In>
     ClientBuilder<

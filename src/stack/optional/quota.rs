@@ -1,8 +1,7 @@
 //! Adds the quota to a client stack.
 
+use crate::quota::QuotaLayer;
 use crate::stack::{ClientBuilder, Middle};
-
-use super::QuotaLayer;
 
 impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout, In>
     ClientBuilder<

@@ -1,8 +1,7 @@
 //! Adds fault injection to a client stack.
 
+use crate::chaos::ChaosLayer;
 use crate::stack::{ClientBuilder, Inner};
-
-use super::ChaosLayer;
 
 impl<Out, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, Trace, Deadline, Around, Adapter>
     ClientBuilder<

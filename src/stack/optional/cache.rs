@@ -1,8 +1,7 @@
 //! Adds the cache to a client stack.
 
+use crate::cache::{CacheLayer, Storage};
 use crate::stack::{ClientBuilder, Outer};
-
-use super::{CacheLayer, Storage};
 
 impl<
     Form,

@@ -5,12 +5,11 @@ use tower::layer::util::Identity;
 
 use crate::breaker::BreakerLayer;
 use crate::context::Ambient;
+use crate::fallback::{Coverage, FallbackLayer, Http, Safe};
 use crate::http::{RequestContext, SafeMethods};
 use crate::retry::{Declared, RetryHandle, RetryLayer, UserRules};
-use crate::stack::{ClientBuilder, CopyBody, Outer, WithStackRules};
-
-use super::policy::Coverage;
-use super::{FallbackLayer, Http, Safe};
+use crate::stack::rules::WithStackRules;
+use crate::stack::{ClientBuilder, CopyBody, Outer};
 
 impl<
     Form,

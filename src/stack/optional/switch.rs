@@ -1,8 +1,7 @@
 //! Adds the switch to a client stack.
 
 use crate::stack::{ClientBuilder, Outer};
-
-use super::SwitchLayer;
+use crate::switch::SwitchLayer;
 
 impl<
     Form,

@@ -1,9 +1,10 @@
 //! Adds the throttle to a client stack.
 
 use crate::retry::RetryLayer;
-use crate::stack::{ClientBuilder, Middle, WithRulesOf, expect_valid};
-
-use super::{ThrottleConfig, ThrottleLayer};
+use crate::stack::builder::expect_valid;
+use crate::stack::rules::WithRulesOf;
+use crate::stack::{ClientBuilder, Middle};
+use crate::throttle::{ThrottleConfig, ThrottleLayer};
 
 impl<Out, Retry, Hedge, Throttle, Quota, Bulkhead, Breaker, BodyTimeout, Timeout, In>
     ClientBuilder<
