@@ -1,11 +1,33 @@
 //! Adds the cache to a client stack.
 
-use crate::stack::{ClientBuilder, HasFront, Outer};
+use crate::cache::{CacheLayer, Storage};
+use crate::stack::{ClientBuilder, Outer};
 
-use super::{CacheLayer, Storage};
-
-impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
-    ClientBuilder<Outer<Bodies, Around>, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeout, In>
+impl<
+    Form,
+    Fallback,
+    Switch,
+    Cache,
+    Around,
+    Bodies,
+    Retry,
+    Mid,
+    Bulkhead,
+    Breaker,
+    BodyTimeout,
+    Timeout,
+    In,
+>
+    ClientBuilder<
+        Outer<Form, Fallback, Switch, Cache, Around, Bodies>,
+        Retry,
+        Mid,
+        Bulkhead,
+        Breaker,
+        BodyTimeout,
+        Timeout,
+        In,
+    >
 {
     /// Serves calls from stored and shared results; see [`cache`](crate::cache). It needs the
     /// feature `cache`.
@@ -15,10 +37,10 @@ impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
     /// [classifier](CacheLayer::classify).
     #[expect(clippy::type_complexity, reason = "the types of the layers")]
     pub fn cache<Rules: Storage, Classifier>(
-        mut self,
+        self,
         mut cache: CacheLayer<Rules, Classifier>,
     ) -> ClientBuilder<
-        Outer<Bodies, Cached<Around, Rules, Classifier>>,
+        Outer<Form, Fallback, Switch, CacheLayer<Rules, Classifier>, Around, Bodies>,
         Retry,
         Mid,
         Bulkhead,
@@ -27,11 +49,8 @@ impl<Around: HasFront, Bodies, Retry, Mid, Bulkhead, Breaker, BodyTimeout, Timeo
         Timeout,
         In,
     > {
-        cache.stack_deadline = self.deadline_for_cache();
+        cache.links = self.links();
         let listed = self.replace(cache.handle());
-        listed.map_front(|fallback, switch, _| (fallback, switch, cache))
+        listed.map_outer(|outer| outer.with_cache(cache))
     }
 }
-
-type Cached<A, P, N> =
-    <A as HasFront>::With<<A as HasFront>::Fallback, <A as HasFront>::Switch, CacheLayer<P, N>>;
