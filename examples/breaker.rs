@@ -15,7 +15,6 @@
 //! ```
 
 use std::io;
-use std::num::NonZeroU32;
 use std::time::Duration;
 
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
@@ -37,7 +36,7 @@ async fn main() -> Result<(), ConfigError> {
     // Open for 5 seconds after 3 consecutive failures. The default settings need more calls.
     // If a call can hang, add a timeout inside this breaker: it does not count cancelled calls.
     let open_duration = Duration::from_secs(5);
-    let config = BreakerConfig::textbook(open_duration).consecutive_failures(NonZeroU32::new(3));
+    let config = BreakerConfig::textbook(open_duration).consecutive_failures(3);
     let breaker = BreakerLayer::new("stock", config)?;
     let circuit = breaker.handle();
     let stock = ServiceBuilder::new()

@@ -25,7 +25,7 @@ use mainstay::cache::{CacheConfig, CacheLayer, CacheStatus};
 use mainstay::chaos::{ChaosConfig, ChaosHandle, ChaosLayer};
 use mainstay::stack::{HttpStack, SendWith as _, Stack};
 use mainstay::switch::Switch;
-use mainstay::{ConfigError, Ratio, fallback};
+use mainstay::{ConfigError, fallback};
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tower::BoxError;
@@ -190,10 +190,7 @@ async fn main() -> Result<(), BoxError> {
         ("stock", stock_faults, "Ask for stock"),
         ("offers", offers_faults, "| -"),
     ] {
-        for (how, fault) in [
-            ("fails", on().fail(Ratio::ONE)),
-            ("hangs", on().hang(Ratio::ONE)),
-        ] {
+        for (how, fault) in [("fails", on().fail(1.0)), ("hangs", on().hang(1.0))] {
             faults.reconfigure(fault)?;
             browser.expect(&format!("{name} {how}"), substitute).await?;
             faults.reconfigure(ChaosConfig::default())?;

@@ -28,7 +28,6 @@
 //! ```
 
 use std::future::pending;
-use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -51,7 +50,7 @@ const SECOND: Duration = Duration::from_secs(1);
 fn app() -> Result<Router, BoxError> {
     // These limits are small, so that a few requests reach them. In production, start with
     // `BreakerConfig::default()`, which opens only for an outage.
-    let breaker = BreakerConfig::textbook(60 * SECOND).consecutive_failures(NonZeroU32::new(3));
+    let breaker = BreakerConfig::textbook(60 * SECOND).consecutive_failures(3);
     // This store loses its keys in a restart. `docs/idempotency.md` lists the other stores.
     let store = MemoryStore::new(MemoryStoreConfig::default())?;
     let keys = IdempotencyLayer::http("shop", IdempotencyConfig::at_most_once(), store)?;

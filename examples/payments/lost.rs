@@ -5,7 +5,6 @@ use axum::routing::post;
 use axum::{Json, Router};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use mainstay::Ratio;
 use mainstay::chaos::{ChaosConfig, ChaosLayer};
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::replay::ByClone;
@@ -26,7 +25,7 @@ pub(crate) async fn compare(seed: u32) -> Result<(), BoxError> {
     let faults = ChaosConfig::default()
         .enabled(true)
         .seed(seed)
-        .lose_response(Ratio::percent(10)?);
+        .lose_response(0.1);
     // Each client gets a chaos layer of its own, so all three meet the same faults.
     let lossy = || {
         let chaos = ChaosLayer::new("bank", faults.clone())?;

@@ -11,7 +11,7 @@ use mainstay::breaker::{BreakerConfig, BreakerHandle, BreakerLayer, Window};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::retry::{RetryConfig, RetryLayer, WindowedBudget, WindowedConfig};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
-use mainstay::{ConfigError, Deadline, Ratio, error};
+use mainstay::{ConfigError, Deadline, error};
 use tokio::time::timeout;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Service as _, ServiceBuilder, ServiceExt as _};
@@ -57,7 +57,7 @@ impl Caller {
         let retry = RetryConfig::default().attempts(ATTEMPTS);
         // A window of one second limits retries to 20 % of the load in each second.
         let budget = WindowedConfig::default()
-            .ratio(Ratio::percent(20)?)
+            .ratio(0.2)
             .floor(1)
             .window(Duration::from_secs(1));
         let budget = WindowedBudget::new(budget)?;

@@ -25,8 +25,8 @@ struct Fields {
     slow_ratio: Option<Ratio>,
     #[serde(with = "crate::settings::duration")]
     slow_duration: Duration,
-    #[serde(with = "off")]
-    consecutive_failures: Option<NonZeroU32>,
+    #[serde(serialize_with = "off::serialize", deserialize_with = "above_zero")]
+    consecutive_failures: Option<u32>,
     #[serde(with = "crate::settings::duration")]
     open_base: Defaulted<Duration>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -69,4 +69,9 @@ impl<'de> Deserialize<'de> for BreakerConfig {
 
 fn set_ratio<'de, D: Deserializer<'de>>(from: D) -> Result<Defaulted<Option<Ratio>>, D::Error> {
     off::deserialize(from).map(Defaulted::set)
+}
+
+fn above_zero<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u32>, D::Error> {
+    let count: Option<NonZeroU32> = off::deserialize(from)?;
+    Ok(count.map(NonZeroU32::get))
 }

@@ -25,7 +25,7 @@
 //!
 //! ```
 //! use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
-//! use mainstay::{Executed, Kind, Ratio, StackError};
+//! use mainstay::{Executed, Kind, StackError};
 //! use std::time::Duration;
 //! use tower::{BoxError, Service, ServiceBuilder, ServiceExt};
 //!
@@ -34,7 +34,7 @@
 //! let config = BreakerConfig::default()
 //!     .min_calls(4)
 //!     .open_base(Duration::from_secs(5))
-//!     .jitter(Ratio::ZERO);
+//!     .jitter(0.0);
 //! let layer = BreakerLayer::new("payments", config)?;
 //! let circuit = layer.handle();
 //! let mut service = ServiceBuilder::new()
@@ -313,6 +313,7 @@ mod config;
 #[cfg(feature = "serde")]
 mod config_serde;
 mod defaults;
+mod failure_count;
 mod future;
 mod half_open;
 mod hung_calls;
@@ -339,6 +340,7 @@ mod model_tests;
 mod policy_tests;
 
 pub use config::{BreakerConfig, Cancelled, OnPushback, Rule};
+pub use failure_count::IntoFailureCount;
 pub use future::{AtResponse, ResponseFuture, Settle, Unsettled};
 pub use layer::{BreakerHandle, BreakerLayer};
 pub use report::StateWatch;

@@ -1,7 +1,5 @@
 //! The thresholds at which a closed circuit opens.
 
-use std::num::NonZeroU32;
-
 use crate::value::Ratio;
 
 use super::config::{BreakerConfig, Rule};
@@ -22,7 +20,7 @@ pub(super) fn cause(
     stats: CallStats,
     detector: &OutageDetector,
 ) -> Option<Cause> {
-    let limit = config.consecutive_failures.map(NonZeroU32::get);
+    let limit = config.consecutive_failures;
     if limit.is_some_and(|limit| stats.consecutive_failures >= limit) {
         return Some(Cause::ConsecutiveFailures);
     }

@@ -43,7 +43,7 @@ impl Default for ConcurrencyConfig {
 impl ConcurrencyConfig {
     crate::settings::setters! {
         /// The share of the calls in flight. Default: 20 %.
-        pub const fn ratio(ratio: Ratio);
+        pub fn ratio(ratio: impl IntoRatio);
 
         /// The number of simultaneous extra attempts that are always allowed. Default: 3.
         pub const fn minimum(minimum: u32);
@@ -52,8 +52,10 @@ impl ConcurrencyConfig {
     /// Checks the settings, as [`ConcurrencyBudget::new`] does.
     ///
     /// # Errors
-    /// If `ratio` and `minimum` are both zero: the budget would never allow a retry.
+    /// If `ratio` is out of range, or if `ratio` and `minimum` are both zero: the budget would
+    /// never allow a retry.
     pub fn validate(&self) -> Result<(), ConfigError> {
+        self.ratio.check("ratio")?;
         if self.minimum == 0 && self.ratio == Ratio::ZERO {
             return Err(ConfigError::new(
                 "minimum",
@@ -118,7 +120,8 @@ impl ConcurrencyBudget {
     /// Creates a budget with these settings.
     ///
     /// # Errors
-    /// If `ratio` and `minimum` are both zero: the budget would never allow a retry.
+    /// If `ratio` is out of range, or if `ratio` and `minimum` are both zero: the budget would
+    /// never allow a retry.
     pub fn new(config: ConcurrencyConfig) -> Result<Self, ConfigError> {
         config.validate()?;
         Ok(Self::empty(config))

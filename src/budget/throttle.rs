@@ -50,7 +50,7 @@ impl ThrottleBudgetConfig {
         pub const fn tokens_max(tokens_max: u32);
 
         /// The part of a token that a success returns. Default: 0.1. Range: above zero.
-        pub const fn token_ratio(token_ratio: Ratio);
+        pub fn token_ratio(token_ratio: impl IntoRatio);
     }
 
     /// Checks the settings, as [`ThrottleBudget::new`] does.
@@ -58,6 +58,7 @@ impl ThrottleBudgetConfig {
     /// # Errors
     /// If a setting is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
+        self.token_ratio.check("token_ratio")?;
         if !(1..=1000).contains(&self.tokens_max) {
             return Err(ConfigError::new(
                 "tokens_max",

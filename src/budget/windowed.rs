@@ -73,7 +73,7 @@ impl Default for WindowedConfig {
 impl WindowedConfig {
     crate::settings::setters! {
         /// The share of the calls in a window. Default: 20 %, as in Finagle.
-        pub const fn ratio(ratio: Ratio);
+        pub fn ratio(ratio: impl IntoRatio);
 
         /// The number of extra attempts that are always allowed in each second, so that a client
         /// with few calls can retry at all. Default: 2.
@@ -95,6 +95,7 @@ impl WindowedConfig {
     /// # Errors
     /// If a setting is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
+        self.ratio.check("ratio")?;
         if self.window < Duration::from_millis(1) {
             return Err(ConfigError::duration("window", self.window, "at least 1ms"));
         }

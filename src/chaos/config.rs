@@ -53,28 +53,28 @@ impl ChaosConfig {
         pub const fn enabled(enabled: bool);
 
         /// The share of the calls that fail at once, without reaching the service. Default: 0.
-        pub const fn fail(fail: Ratio);
+        pub fn fail(fail: impl IntoRatio);
 
         /// The share of the calls that get no response, and do not reach the service. Default: 0.
-        pub const fn hang(hang: Ratio);
+        pub fn hang(hang: impl IntoRatio);
 
         /// The share of the calls that run, and then fail instead of returning their response.
         /// Default: 0.
-        pub const fn lose_response(lose_response: Ratio);
+        pub fn lose_response(lose_response: impl IntoRatio);
 
         /// The share of the calls that get your own response, without reaching the service. It
         /// needs [`with_response`](super::ChaosLayer::with_response). Default: 0.
-        pub const fn respond(respond: Ratio);
+        pub fn respond(respond: impl IntoRatio);
 
         /// The share of the calls that run, and whose result is then held back. Default: 0.
-        pub const fn delay(delay: Ratio);
+        pub fn delay(delay: impl IntoRatio);
 
         /// The longest time for which a result is held back. Default: 1 s. Range: above zero.
         pub const fn delay_time(delay_time: Duration);
 
         /// The random share of each delay. With 100 %, a delay is between zero and `delay_time`.
         /// Default: 0.
-        pub const fn delay_jitter(delay_jitter: Ratio);
+        pub fn delay_jitter(delay_jitter: impl IntoRatio);
 
         /// The time after which the faults end, from the creation of the layer or the last change
         /// of its settings. Default: 10 min. Range: above zero.
@@ -89,9 +89,11 @@ impl ChaosConfig {
     /// # Errors
     /// If a setting is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
+        self.delay_jitter.check("delay_jitter")?;
         let mut left = Ratio::ONE.millionths();
         for fault in Fault::ALL {
             let share = fault.share(self);
+            share.check(fault.label())?;
             let invalid = || self.share_error(fault);
             left = left.checked_sub(share.millionths()).ok_or_else(invalid)?;
         }

@@ -43,6 +43,13 @@ impl From<Ratio> for HedgeConfig {
     }
 }
 
+/// The default settings with this [`share`](HedgeConfig::share).
+impl From<f64> for HedgeConfig {
+    fn from(share: f64) -> Self {
+        Self::default().share(share)
+    }
+}
+
 impl HedgeConfig {
     crate::settings::setters! {
         /// The largest share of the calls that is hedged. Default: 5 %. Range: above zero, at most
@@ -50,7 +57,7 @@ impl HedgeConfig {
         ///
         /// It also sets the delay. With 5 %, a call is hedged once it has taken longer than 95 % of
         /// the recent calls.
-        pub const fn share(share: Ratio);
+        pub fn share(share: impl IntoRatio);
 
         /// The shortest delay before a hedge. Default: 1 ms.
         ///

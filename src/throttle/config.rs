@@ -44,11 +44,11 @@ impl ThrottleConfig {
         ///
         /// It is `1 / K` in the formula of the SRE book. With 50 %, an overloaded service gets
         /// twice as many calls as it accepts.
-        pub const fn accept_ratio(accept_ratio: Ratio);
+        pub fn accept_ratio(accept_ratio: impl IntoRatio);
 
         /// The largest share of the calls that the throttle rejects. The other calls show when the
         /// service has recovered. Default: 90 %. Range: below 100 %.
-        pub const fn max_rejected(max_rejected: Ratio);
+        pub fn max_rejected(max_rejected: impl IntoRatio);
 
         /// A number that is added to the calls of the window, so that a few calls have little
         /// effect. It also sets the [number of overloads](super#the-share-of-rejections) that the
@@ -75,10 +75,11 @@ impl ThrottleConfig {
     /// # Errors
     /// If a setting is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
-        if self.accept_ratio == Ratio::ZERO || self.accept_ratio == Ratio::ONE {
+        if self.accept_ratio == Ratio::ZERO || self.accept_ratio >= Ratio::ONE {
             let allowed = "above 0 and below 1";
             return Err(ConfigError::new("accept_ratio", self.accept_ratio, allowed));
         }
+        self.max_rejected.check("max_rejected")?;
         if self.max_rejected == Ratio::ONE {
             let allowed = "below 1, so that some calls reach the service";
             return Err(ConfigError::new("max_rejected", self.max_rejected, allowed));

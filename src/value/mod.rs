@@ -3,6 +3,7 @@
 mod config_error;
 #[cfg(any(feature = "balance", feature = "switch"))]
 pub(crate) mod hash;
+mod into_ratio;
 mod name;
 mod quantile;
 mod rate;
@@ -15,6 +16,8 @@ mod rng;
 
 pub use config_error::ConfigError;
 pub(crate) use config_error::{current_name, readable_value};
+pub(crate) use into_ratio::Unchecked;
+pub use into_ratio::{IntoOptionalRatio, IntoRatio};
 pub use name::Name;
 #[cfg(any(feature = "balance", feature = "stack-file"))]
 pub(crate) use name::normalize_name;

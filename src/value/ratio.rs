@@ -6,6 +6,8 @@ use super::ConfigError;
 
 /// A share between 0 and 1, exact to a millionth.
 ///
+/// The setters of a layer's config also take [a plain number](crate::IntoRatio), such as `0.5`.
+///
 /// ```
 /// use mainstay::Ratio;
 ///
@@ -17,6 +19,7 @@ use super::ConfigError;
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ratio {
+    /// Above [`MILLION`] only in a config that is not validated yet: see [`Self::out_of_range`].
     millionths: u32,
 }
 
@@ -65,6 +68,40 @@ impl Ratio {
         }
     }
 
+    /// Stores a setter's number that is not between 0 and 1, so that [`check`](Self::check) can
+    /// name it.
+    ///
+    /// The field holds the bits of the number as an `f32`, which are above [`MILLION`] for each
+    /// such number. An enum would make every reader of a validated config handle this case.
+    pub(super) fn out_of_range(number: f64) -> Self {
+        #[expect(clippy::cast_possible_truncation, reason = "it is only printed")]
+        let rounded = number as f32;
+        // Rounding must not make the number look valid.
+        let stored = if number > 1.0 {
+            rounded.max(1.0 + f32::EPSILON)
+        } else if number < 0.0 {
+            rounded.min(-f32::MIN_POSITIVE)
+        } else {
+            f32::NAN
+        };
+        Self {
+            millionths: stored.to_bits(),
+        }
+    }
+
+    /// Returns the number that [`out_of_range`](Self::out_of_range) has stored.
+    pub(super) fn invalid_number(self) -> Option<f32> {
+        (self.millionths > MILLION).then(|| f32::from_bits(self.millionths))
+    }
+
+    /// Returns an error if the setter of `field` got a number that is not between 0 and 1.
+    pub(crate) fn check(self, field: &'static str) -> Result<(), ConfigError> {
+        match self.invalid_number() {
+            Some(number) => Err(ConfigError::new(field, number, "0 ..= 1")),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the share as a fraction.
     pub fn as_f64(self) -> f64 {
         f64::from(self.millionths) / f64::from(MILLION)
@@ -97,7 +134,10 @@ impl fmt::Debug for Ratio {
 
 impl fmt::Display for Ratio {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.as_f64())
+        match self.invalid_number() {
+            Some(number) => write!(f, "{number}"),
+            None => write!(f, "{}", self.as_f64()),
+        }
     }
 }
 
@@ -131,6 +171,15 @@ mod tests {
             );
         }
         assert!(Ratio::percent(101).is_err());
+    }
+
+    #[test]
+    fn number_near_the_range_is_not_rounded_into_it() {
+        for number in [1.0 + f64::EPSILON, -f64::MIN_POSITIVE, f64::MAX, f64::MIN] {
+            let error = Ratio::out_of_range(number).check("share").unwrap_err();
+            let printed: f64 = error.value().parse().unwrap();
+            assert!(!(0.0..=1.0).contains(&printed), "{error}");
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::Ratio;
 
 impl Serialize for Ratio {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_f64(self.as_f64())
+        to.serialize_f64(self.invalid_number().map_or(self.as_f64(), f64::from))
     }
 }
 

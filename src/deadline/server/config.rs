@@ -86,7 +86,7 @@ impl DeadlineServerConfig {
         /// Set a smaller share if peers may send wrong values: a peer that always sends nonsense is
         /// then not rejected completely. A share between 0 and 1 costs every request a clock read
         /// and a lock.
-        pub const fn refusals_max(refusals_max: Ratio);
+        pub fn refusals_max(refusals_max: impl IntoRatio);
 
         /// Whether each request gets the [`Priority`](crate::Priority) that its caller sent.
         /// Default: `false`, which removes the field from the request.
@@ -120,6 +120,7 @@ impl DeadlineServerConfig {
     /// # Errors
     /// If a setting is out of range.
     pub fn validate(&self) -> Result<(), ConfigError> {
+        self.refusals_max.check("refusals_max")?;
         for (field, time) in [("max", self.max), ("default_time", self.default_time)] {
             if time.is_zero() {
                 return Err(ConfigError::duration(field, time, "above zero"));

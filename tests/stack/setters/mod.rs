@@ -8,6 +8,7 @@
 //! `keyed_writes`, `without_retry` and `request_body`.
 
 mod peer;
+mod shares;
 
 use std::fs;
 use std::path::Path;

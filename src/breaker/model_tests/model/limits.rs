@@ -37,7 +37,7 @@ impl Model {
         let config = &self.config;
         if config
             .consecutive_failures
-            .is_some_and(|limit| self.consecutive_failures >= limit.get())
+            .is_some_and(|limit| self.consecutive_failures >= limit)
         {
             return Some(false);
         }

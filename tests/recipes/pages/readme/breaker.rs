@@ -3,14 +3,14 @@ use std::io;
 
 use mainstay::breaker::{BreakerConfig, State};
 use mainstay::stack::Stack;
-use mainstay::{ConfigError, Ratio, breaker::Window};
+use mainstay::{ConfigError, breaker::Window};
 
 use crate::ms;
 
 /// Makes one attempt for each letter, where `x` fails. Returns the attempt that opens the circuit.
 async fn opens_at(results: &str) -> Result<Option<usize>, ConfigError> {
     let config = BreakerConfig::textbook(ms(30_000))
-        .failure_ratio(Ratio::percent(50)?)
+        .failure_ratio(0.5)
         .window(Window::Count { calls: 10 });
     let stack = Stack::plain_client("stock").breaker(config);
     let stack = stack.without_retry().build()?;
@@ -29,7 +29,7 @@ async fn opens_at(results: &str) -> Result<Option<usize>, ConfigError> {
 
 #[tokio::test(start_paused = true)]
 async fn circuit_opens_at_a_failure_if_five_of_ten_failed() {
-    let line = "`.failure_ratio(Ratio::percent(50)?).window(Window::Count { calls: 10 })`";
+    let line = "`.failure_ratio(0.5).window(Window::Count { calls: 10 })`";
     assert!(include_str!("../../../../README.md").contains(line));
     for (results, expected) in [
         ("xxxxxxxxxx", Some(10)),

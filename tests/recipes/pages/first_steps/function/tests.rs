@@ -1,7 +1,6 @@
 use std::error::Error as _;
 use std::future::{Ready, pending, ready};
 use std::io;
-use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use axum::response::IntoResponse as _;
@@ -10,7 +9,7 @@ use mainstay::breaker::{BreakerConfig, State, Window};
 use mainstay::grpc::IdempotentMethods;
 use mainstay::retry::{Jitter, RetryConfig};
 use mainstay::stack::{CallError, FunctionStack, Stack};
-use mainstay::{Kind, Ratio, Rejection};
+use mainstay::{Kind, Rejection};
 use tokio::time::{Instant, sleep};
 use tower::BoxError;
 
@@ -44,7 +43,7 @@ fn is_busy(error: &io::Error) -> bool {
 }
 
 fn five_failures() -> BreakerConfig {
-    BreakerConfig::textbook(ms(30_000)).consecutive_failures(NonZeroU32::new(5))
+    BreakerConfig::textbook(ms(30_000)).consecutive_failures(5)
 }
 
 /// Returns the page's retry settings.
@@ -137,7 +136,7 @@ async fn run_without_a_retry_setting_makes_one_attempt() {
 #[tokio::test(start_paused = true)]
 async fn two_failed_calls_open_only_a_textbook_circuit() {
     let by_ratio = BreakerConfig::textbook(ms(30_000))
-        .failure_ratio(Ratio::percent(50).unwrap())
+        .failure_ratio(0.5)
         .window(Window::Count { calls: 10 });
     for (breaker, rejection) in [
         (BreakerConfig::default(), None),

@@ -13,7 +13,7 @@ use crate::ms;
 
 #[test]
 fn settings_of_each_library_are_valid() {
-    for config in breakers().unwrap() {
+    for config in breakers() {
         config.validate().unwrap();
     }
 }
@@ -43,7 +43,7 @@ async fn hung_calls(config: BreakerConfig, timeout: Duration) -> u32 {
 
 #[tokio::test(start_paused = true)]
 async fn hang_under_deadlines_opens_with_either_remedy() {
-    let [_, _, gobreaker] = breakers().unwrap();
+    let [_, _, gobreaker] = breakers();
     assert_eq!(hung_calls(gobreaker.clone(), ms(30_000)).await, 6);
     let ignoring = gobreaker.cancelled(Cancelled::Ignore);
     assert_eq!(hung_calls(ignoring.clone(), ms(1000)).await, 6);
@@ -54,7 +54,7 @@ async fn hang_under_deadlines_opens_with_either_remedy() {
 async fn stack_has_the_results_and_runs_of_its_breaker_alone() {
     let name = "api";
     for situation in situations::COMMON {
-        for config in breakers().unwrap() {
+        for config in breakers() {
             let alone = (
                 BreakerLayer::new(name, config.clone()).unwrap(),
                 mainstay::error::layer(),
