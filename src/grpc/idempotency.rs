@@ -82,7 +82,7 @@ impl ResultPolicy {
         self
     }
 
-    fn of_code(&self, code: Code) -> Verdict {
+    fn of_code(&self, code: Code, of_layer: OnError) -> Verdict {
         let class = match code {
             Code::Cancelled | Code::DeadlineExceeded => StatusClass::Interrupted,
             Code::Aborted | Code::ResourceExhausted | Code::Unavailable => StatusClass::TryAgain,
@@ -97,7 +97,7 @@ impl ResultPolicy {
             | Code::Unimplemented
             | Code::Unauthenticated => StatusClass::Completed,
         };
-        self.0.decide(&code, class)
+        self.0.decide(&code, class, of_layer)
     }
 }
 
@@ -108,8 +108,8 @@ fn code_of_headers(status: StatusCode, headers: &HeaderMap) -> Option<Code> {
 }
 
 impl StoragePolicy for ResultPolicy {
-    fn on_error(&self) -> OnError {
-        self.0.on_error()
+    fn on_error(&self, of_layer: OnError) -> OnError {
+        self.0.on_error(of_layer)
     }
 
     fn user_verdict(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
@@ -125,13 +125,18 @@ impl StoragePolicy for ResultPolicy {
         }
     }
 
-    fn of_headers(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict> {
-        code_of_headers(status, headers).map(|code| self.of_code(code))
+    fn of_headers(
+        &self,
+        status: StatusCode,
+        headers: &HeaderMap,
+        of_layer: OnError,
+    ) -> Option<Verdict> {
+        code_of_headers(status, headers).map(|code| self.of_code(code, of_layer))
     }
 
-    fn of_trailers(&self, trailers: Option<&HeaderMap>) -> Verdict {
+    fn of_trailers(&self, trailers: Option<&HeaderMap>, of_layer: OnError) -> Verdict {
         let code = trailers.and_then(Code::of_metadata);
-        match self.of_code(code.unwrap_or(Code::Unknown)) {
+        match self.of_code(code.unwrap_or(Code::Unknown), of_layer) {
             // A response without a code is not complete, so it is not replayed.
             Verdict::Keep if code.is_none() => Verdict::Unknown,
             verdict => verdict,
@@ -157,12 +162,17 @@ mod tests {
     use super::*;
     use Verdict::{Keep, Release, Unknown};
 
+    const OF_LAYER: OnError = OnError::Tombstone;
+
     /// Reads the verdict from the trailers and from the headers, which must agree.
     fn verdict_for(policy: &ResultPolicy, code: Code) -> Verdict {
         let mut metadata = HeaderMap::new();
         metadata.insert("grpc-status", u16::from(code.number()).into());
-        let verdict = policy.of_trailers(Some(&metadata));
-        assert_eq!(policy.of_headers(StatusCode::OK, &metadata), Some(verdict));
+        let verdict = policy.of_trailers(Some(&metadata), OF_LAYER);
+        assert_eq!(
+            policy.of_headers(StatusCode::OK, &metadata, OF_LAYER),
+            Some(verdict)
+        );
         verdict
     }
 
@@ -194,10 +204,16 @@ mod tests {
                 );
             }
         }
-        assert_eq!(ResultPolicy::default().on_error(), OnError::Tombstone);
-        assert_eq!(ResultPolicy::at_least_once().on_error(), OnError::Release);
+        assert_eq!(
+            ResultPolicy::default().on_error(OF_LAYER),
+            OnError::Tombstone
+        );
+        assert_eq!(
+            ResultPolicy::at_least_once().on_error(OF_LAYER),
+            OnError::Release
+        );
         let unknown = ResultPolicy::default().unknown_on_server_error();
-        assert_eq!(unknown.on_error(), OnError::Unknown);
+        assert_eq!(unknown.on_error(OF_LAYER), OnError::Unknown);
     }
 
     #[test]
@@ -215,18 +231,19 @@ mod tests {
     fn outcome_is_unknown_if_headers_and_trailers_have_no_code() {
         let policy = ResultPolicy::at_most_once();
         let none = HeaderMap::new();
-        assert_eq!(policy.of_headers(StatusCode::OK, &none), None);
-        assert_eq!(policy.of_trailers(None), Unknown);
-        assert_eq!(policy.of_trailers(Some(&none)), Unknown);
+        assert_eq!(policy.of_headers(StatusCode::OK, &none, OF_LAYER), None);
+        assert_eq!(policy.of_trailers(None, OF_LAYER), Unknown);
+        assert_eq!(policy.of_trailers(Some(&none), OF_LAYER), Unknown);
     }
 
     #[test]
     fn non_grpc_response_uses_http_status() {
         let policy = ResultPolicy::at_most_once();
-        let of_status = |status| policy.of_headers(status, &HeaderMap::new());
+        let of_status = |status| policy.of_headers(status, &HeaderMap::new(), OF_LAYER);
         assert_eq!(of_status(StatusCode::NOT_FOUND), Some(Keep));
         let again = ResultPolicy::at_least_once();
-        let unavailable = again.of_headers(StatusCode::SERVICE_UNAVAILABLE, &HeaderMap::new());
+        let unavailable =
+            again.of_headers(StatusCode::SERVICE_UNAVAILABLE, &HeaderMap::new(), OF_LAYER);
         assert_eq!(unavailable, Some(Release));
     }
 }

@@ -4,7 +4,10 @@ use bytes::Bytes;
 
 use crate::error::{Kind, StackError};
 
-use super::{Capture, ClientKey, Disposition, Fingerprint, OnError, Prepare, Unfit, Unreadable};
+use super::{
+    Capture, CaptureContext, ClientKey, Disposition, Fingerprint, OnError, Prepare, Unfit,
+    Unreadable,
+};
 
 /// Uses the id of a message as its key.
 ///
@@ -182,8 +185,8 @@ impl<F> DoneOnly<F> {
         }
     }
 
-    /// How to record an error of the handler. Default: [`OnError::configured`], which is derived
-    /// from the settings of the layer.
+    /// How to record an error of the handler. Default: [`CaptureContext::on_error`], which is
+    /// derived from the settings of the layer.
     pub const fn on_error(mut self, on_error: OnError) -> Self {
         self.on_error = Some(on_error);
         self
@@ -226,12 +229,13 @@ where
     fn capture(
         &self,
         result: Result<Res, Err>,
+        context: CaptureContext,
     ) -> impl Future<Output = (Result<Res, Err>, Disposition)> + Send {
         let disposition = match &result {
             Ok(_) => Disposition::Keep(Bytes::new()),
             Err(error) => {
-                let on_error = self.on_error.unwrap_or_else(OnError::configured);
-                Disposition::of_error(error, on_error)
+                let on_error = self.on_error.unwrap_or(context.on_error());
+                context.disposition(error, on_error)
             }
         };
         std::future::ready((result, disposition))

@@ -11,7 +11,9 @@ use serde::de::DeserializeOwned;
 use crate::error::StackError;
 use crate::telemetry::{Labels, warning};
 
-use super::{Capture, Disposition, Execution, OnError, Stored, Tombstone, Unreadable};
+use super::{
+    Capture, CaptureContext, Disposition, Execution, OnError, Stored, Tombstone, Unreadable,
+};
 
 /// The first byte of a record. `MessagePack` never uses it, and no record of an HTTP response
 /// starts with it.
@@ -112,8 +114,8 @@ impl RecordValue {
         self
     }
 
-    /// How to record an error of the handler. Default: [`OnError::configured`], which is derived
-    /// from the settings of the layer.
+    /// How to record an error of the handler. Default: [`CaptureContext::on_error`], which is
+    /// derived from the settings of the layer.
     pub const fn on_error(mut self, on_error: OnError) -> Self {
         self.on_error = Some(on_error);
         self
@@ -188,13 +190,14 @@ where
     fn capture(
         &self,
         result: Result<Res, Err>,
+        context: CaptureContext,
     ) -> impl Future<Output = (Result<Res, Err>, Disposition)> + Send {
         let disposition = match result.as_ref().map(|response| self.record(response)) {
             Ok(Stored::Record(record)) => Disposition::Keep(record),
             Ok(Stored::Tombstone(reason)) => Disposition::Tombstone(reason),
             Err(error) => {
-                let on_error = self.on_error.unwrap_or_else(OnError::configured);
-                Disposition::of_error(error, on_error)
+                let on_error = self.on_error.unwrap_or(context.on_error());
+                context.disposition(error, on_error)
             }
         };
         std::future::ready((result, disposition))

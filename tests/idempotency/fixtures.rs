@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mainstay::idempotency::{
-    By, ByMessageId, Capture, Disposition, Execution, Fingerprint, Hasher, IdempotencyConfig,
-    IdempotencyLayer, OnError, Prepare, Tombstone, Unfit, Unreadable,
+    By, ByMessageId, Capture, CaptureContext, Disposition, Execution, Fingerprint, Hasher,
+    IdempotencyConfig, IdempotencyLayer, OnError, Prepare, Tombstone, Unfit, Unreadable,
 };
 use mainstay::{Executed, Kind, Rejection, StackError};
 use tokio::task::JoinHandle;
@@ -233,13 +233,17 @@ pub(crate) struct TextCapture {
 impl Capture<Response, BoxError> for TextCapture {
     type Outer = Response;
 
-    async fn capture(&self, result: CallResult) -> (CallResult, Disposition) {
+    async fn capture(
+        &self,
+        result: CallResult,
+        context: CaptureContext,
+    ) -> (CallResult, Disposition) {
         let disposition = match &result {
             Ok(response) if response.text.starts_with("huge") => {
                 Disposition::Tombstone(Tombstone::TooLarge)
             }
             Ok(response) => Disposition::Keep(Bytes::from(response.text.clone())),
-            Err(error) => Disposition::of_error(error, self.on_error),
+            Err(error) => context.disposition(error, self.on_error),
         };
         (result, disposition)
     }

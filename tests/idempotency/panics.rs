@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use mainstay::idempotency::{
-    Capture, ClientKey, Disposition, Execution, Fingerprint, IdempotencyConfig, IdempotencyLayer,
-    Prepare, Unfit, Unreadable,
+    Capture, CaptureContext, ClientKey, Disposition, Execution, Fingerprint, IdempotencyConfig,
+    IdempotencyLayer, Prepare, Unfit, Unreadable,
 };
 use mainstay::test_util::CountingWaker;
 use mainstay::{Deadline, Kind};
@@ -99,9 +99,13 @@ impl Prepare<Request> for PanicsOnce {
 impl Capture<Response, BoxError> for PanicsOnce {
     type Outer = Response;
 
-    async fn capture(&self, result: CallResult) -> (CallResult, Disposition) {
+    async fn capture(
+        &self,
+        result: CallResult,
+        context: CaptureContext,
+    ) -> (CallResult, Disposition) {
         self.panic_at(PanicPoint::Capture);
-        TextCapture::default().capture(result).await
+        TextCapture::default().capture(result, context).await
     }
 
     fn pass(&self, response: Response) -> Response {

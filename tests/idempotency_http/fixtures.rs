@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body::{Frame, SizeHint};
 use http_body_util::{BodyExt as _, StreamBody};
 use mainstay::http::{KeyHeader, ReadBody, RecordResponse};
-use mainstay::idempotency::{Capture, Disposition, Prepare, Tombstone};
+use mainstay::idempotency::{Capture, CaptureContext, Disposition, Prepare, Tombstone};
 use tower::BoxError;
 
 use crate::support::{Body, Broken};
@@ -106,7 +106,7 @@ pub(crate) async fn capture<C>(rule: &C, response: Response<Body>) -> (Reply, Di
 where
     C: Capture<Response<Body>, BoxError, Outer = Reply>,
 {
-    let (result, disposition) = rule.capture(Ok(response)).await;
+    let (result, disposition) = rule.capture(Ok(response), CaptureContext::default()).await;
     (result.unwrap(), disposition)
 }
 

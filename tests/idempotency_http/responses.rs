@@ -5,7 +5,7 @@ use http::{HeaderName, HeaderValue, Response, StatusCode};
 use http_body::Body as _;
 use mainstay::context::Field;
 use mainstay::http::{RecordResponse, ResultPolicy, Verdict};
-use mainstay::idempotency::{Capture, Disposition, Stored, Tombstone};
+use mainstay::idempotency::{Capture, CaptureContext, Disposition, Stored, Tombstone};
 use mainstay::{Executed, Kind, Rejection};
 use tower::BoxError;
 
@@ -257,7 +257,9 @@ async fn each_preset_maps_statuses_and_errors() {
             );
         }
         let of_error = async |error: BoxError| {
-            let (result, kept) = Capture::<Response<Body>, _>::capture(&rule, Err(error)).await;
+            let context = CaptureContext::default();
+            let (result, kept) =
+                Capture::<Response<Body>, _>::capture(&rule, Err(error), context).await;
             assert!(result.is_err());
             label(&kept)
         };

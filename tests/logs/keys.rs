@@ -3,8 +3,8 @@
 use http::{Request, Response};
 use mainstay::http::{KeyHeader, RecordResponse, ResultPolicy};
 use mainstay::idempotency::{
-    Capture, Claim, Claimed, Disposition, Duplicates, Fenced, IdempotencyConfig, IdempotencyLayer,
-    MemoryStore, MemoryStoreConfig, Store, StoreKey, Stored,
+    Capture, CaptureContext, Claim, Claimed, Disposition, Duplicates, Fenced, IdempotencyConfig,
+    IdempotencyLayer, MemoryStore, MemoryStoreConfig, Store, StoreKey, Stored,
 };
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Deadline, Kind};
@@ -149,12 +149,16 @@ async fn replay_outside_the_layer_does_not_mark_its_next_replay() {
 
     let recorder = RecordResponse::new(ResultPolicy::at_most_once());
     let failure = Response::builder().status(500).body(full("down")).unwrap();
-    let (_, kept) = recorder.capture(Ok::<_, BoxError>(failure)).await;
+    let context = CaptureContext::default();
+    let (_, kept) = recorder.capture(Ok::<_, BoxError>(failure), context).await;
     let Disposition::Keep(record) = kept else {
         panic!("nothing was kept: {kept:?}");
     };
     let replayed = Capture::<Response<Body>, BoxError>::replay(&recorder, record);
-    assert_eq!(replayed.unwrap().status(), 500);
+    let replayed = replayed.unwrap();
+    assert_eq!(replayed.status(), 500);
+    let is_failure = Capture::<Response<Body>, BoxError>::is_failure(&recorder, &replayed);
+    assert!(is_failure);
 
     assert_eq!(send(service, [order()]).await, None);
     assert_eq!(lines(&events), [""; 0]);

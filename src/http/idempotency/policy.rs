@@ -127,14 +127,14 @@ impl ResultPolicy {
         self
     }
 
-    fn of_status(&self, status: StatusCode) -> Verdict {
+    fn of_status(&self, status: StatusCode, of_layer: OnError) -> Verdict {
         let class = match status.as_u16() {
             408 | 425 | 429 | 503 => StatusClass::TryAgain,
             500..=599 => StatusClass::Failure,
             409 => StatusClass::Conflict,
             _ => StatusClass::Completed,
         };
-        self.0.decide(&status, class)
+        self.0.decide(&status, class, of_layer)
     }
 }
 
@@ -178,8 +178,8 @@ impl<C: PartialEq> Verdicts<C> {
         self.overrides.push((status, verdict));
     }
 
-    pub(crate) fn on_error(&self) -> OnError {
-        self.failure.unwrap_or_else(OnError::configured)
+    pub(crate) fn on_error(&self, of_layer: OnError) -> OnError {
+        self.failure.unwrap_or(of_layer)
     }
 
     /// Returns the verdict that the user has set for this status.
@@ -188,20 +188,18 @@ impl<C: PartialEq> Verdicts<C> {
         found.map(|(_, verdict)| *verdict)
     }
 
-    pub(crate) fn decide(&self, status: &C, class: StatusClass) -> Verdict {
+    pub(crate) fn decide(&self, status: &C, class: StatusClass, of_layer: OnError) -> Verdict {
         if let Some(verdict) = self.user_verdict(status) {
             return verdict;
         }
-        match (class, self.on_error()) {
+        match (class, self.on_error(of_layer)) {
             (
                 StatusClass::Conflict | StatusClass::Failure | StatusClass::TryAgain,
                 OnError::Release,
             ) => Verdict::Release,
             // This layer would run the request again after an unknown outcome. The policy forbids
             // that, so it leaves a tombstone.
-            (StatusClass::TryAgain, OnError::Tombstone)
-                if OnError::configured() == OnError::Release =>
-            {
+            (StatusClass::TryAgain, OnError::Tombstone) if of_layer == OnError::Release => {
                 Verdict::Tombstone
             }
             (StatusClass::Completed | StatusClass::Conflict, _)
@@ -215,10 +213,11 @@ impl<C: PartialEq> Verdicts<C> {
     }
 }
 
-/// Decides by a protocol's status which responses are stored.
+/// Decides by a protocol's status which responses are stored. `of_layer` is the layer's own policy
+/// for errors.
 pub(crate) trait StoragePolicy: Send + Sync + 'static {
     /// Returns the effect of an error that is not a rejection.
-    fn on_error(&self) -> OnError;
+    fn on_error(&self, of_layer: OnError) -> OnError;
 
     /// Returns the verdict that the user has set for the status of this response.
     fn user_verdict(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
@@ -227,10 +226,15 @@ pub(crate) trait StoragePolicy: Send + Sync + 'static {
     fn forbid_retry(&self, status: StatusCode, headers: &mut HeaderMap);
 
     /// Decides by the status and the headers. Returns `None` if the trailers decide.
-    fn of_headers(&self, status: StatusCode, headers: &HeaderMap) -> Option<Verdict>;
+    fn of_headers(
+        &self,
+        status: StatusCode,
+        headers: &HeaderMap,
+        of_layer: OnError,
+    ) -> Option<Verdict>;
 
     /// Decides by the trailers, if any.
-    fn of_trailers(&self, trailers: Option<&HeaderMap>) -> Verdict;
+    fn of_trailers(&self, trailers: Option<&HeaderMap>, of_layer: OnError) -> Verdict;
 
     /// Returns the `error.type` for a span, if the response shows a fault of the server. `fields`
     /// are its headers or its trailers.
@@ -238,8 +242,8 @@ pub(crate) trait StoragePolicy: Send + Sync + 'static {
 }
 
 impl StoragePolicy for ResultPolicy {
-    fn on_error(&self) -> OnError {
-        self.0.on_error()
+    fn on_error(&self, of_layer: OnError) -> OnError {
+        self.0.on_error(of_layer)
     }
 
     fn user_verdict(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
@@ -252,11 +256,16 @@ impl StoragePolicy for ResultPolicy {
         }
     }
 
-    fn of_headers(&self, status: StatusCode, _headers: &HeaderMap) -> Option<Verdict> {
-        Some(self.of_status(status))
+    fn of_headers(
+        &self,
+        status: StatusCode,
+        _headers: &HeaderMap,
+        of_layer: OnError,
+    ) -> Option<Verdict> {
+        Some(self.of_status(status, of_layer))
     }
 
-    fn of_trailers(&self, _trailers: Option<&HeaderMap>) -> Verdict {
+    fn of_trailers(&self, _trailers: Option<&HeaderMap>, _of_layer: OnError) -> Verdict {
         Verdict::Keep
     }
 
@@ -271,7 +280,7 @@ mod tests {
     use Verdict::{Keep, Release, Tombstone, Unknown};
 
     fn verdict_for(policy: &ResultPolicy, status: u16) -> Verdict {
-        policy.of_status(StatusCode::from_u16(status).unwrap())
+        policy.of_status(StatusCode::from_u16(status).unwrap(), OnError::Tombstone)
     }
 
     #[test]
@@ -308,7 +317,7 @@ mod tests {
                     "{status} by {policy:?}"
                 );
             }
-            assert_eq!(policy.on_error(), failure);
+            assert_eq!(policy.on_error(OnError::Tombstone), failure);
         }
     }
 
