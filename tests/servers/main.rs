@@ -7,6 +7,7 @@ mod excluded_errors;
 mod first_steps;
 mod growing_service;
 mod handlers;
+mod key_setters;
 mod keyed_handlers;
 mod lag;
 mod limits;

@@ -10,7 +10,6 @@ use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use mainstay::ConfigError;
 use mainstay::bulkhead::BulkheadConfig;
-use mainstay::http::KeyHeader;
 use mainstay::idempotency::{Execution, IdempotencyConfig, IdempotencyLayer, Store};
 use mainstay::rate::{Rate, RateKey, RateLayer};
 use mainstay::stack::{Registry, Stack};
@@ -63,7 +62,7 @@ pub(crate) fn orders<B: Books, L: SagaLog>(
     // A request may run again after a crash or an error, because it then finds its saga. A handler
     // without such a protection needs `at_most_once`. The name is part of each order's id: keep it.
     let once = IdempotencyLayer::http("orders", IdempotencyConfig::at_least_once(), keys)?
-        .prepare(KeyHeader::new().required())
+        .required()
         .scope(|request: &Request| customer_id(request).map(str::to_owned));
 
     let stack = Stack::server("orders")
