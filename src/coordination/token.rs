@@ -18,7 +18,7 @@ use crate::context::{Carrier, Field};
 /// use mainstay::coordination::FencingToken;
 ///
 /// let token: FencingToken = "7".parse()?;
-/// assert_eq!((token.number(), token.to_string()), (7, "7".to_owned()));
+/// assert_eq!((u64::from(token), token.to_string()), (7, "7".to_owned()));
 /// for not_a_token in ["0", "07", "+7", " 7", "7,7", "18446744073709551616"] {
 ///     assert!(not_a_token.parse::<FencingToken>().is_err());
 /// }
@@ -100,6 +100,12 @@ impl FencingToken {
     }
 }
 
+impl From<FencingToken> for u64 {
+    fn from(token: FencingToken) -> Self {
+        token.number()
+    }
+}
+
 /// Parses a decimal number without leading zeros.
 pub(super) fn plain_number(digits: &[u8]) -> Option<u64> {
     let is_plain = match digits {
@@ -148,6 +154,14 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn token_converts_to_its_number() {
+        for number in [1, 7, u64::MAX] {
+            let token = FencingToken::from_number(number).unwrap();
+            assert_eq!(u64::from(token), number);
+        }
+    }
 
     #[test]
     fn only_plain_numbers_in_range_are_parsed() {

@@ -157,9 +157,9 @@ fn metrics_route(metrics: PrometheusHandle) -> Router {
 /// The periodic job. It runs on one replica at a time, and is dropped when the term ends.
 async fn sum_up_sales(books: impl Books, term: Term, period: Duration) {
     let token = term.token();
-    tracing::debug!(term = token.number(), "this replica takes over the sales");
+    tracing::debug!(term = u64::from(token), "this replica takes over the sales");
     loop {
-        tracing::debug!(term = token.number(), "summing up the sales");
+        tracing::debug!(term = u64::from(token), "summing up the sales");
         if let Err(error) = books.sum_up(token).await {
             let error = telemetry::with_causes(&*error);
             tracing::warn!(error, "the sales were not summed up");

@@ -44,7 +44,7 @@ use super::{Fencing, TokenField};
 ///     request
 /// };
 /// let response = ledger.ready().await?.call(with_token(2)).await?;
-/// assert_eq!(response.into_body().number(), 2);
+/// assert_eq!(u64::from(response.into_body()), 2);
 ///
 /// let error = ledger.ready().await?.call(with_token(1)).await.unwrap_err();
 /// assert_eq!(error.rejection().map(|rejection| rejection.kind()), Some(Kind::StaleToken));

@@ -45,7 +45,7 @@ use super::{LeaderConfig, LeaderOnly};
 ///     .layer(LeaderLayer::new("orders", watch, LeaderConfig::default())?)
 ///     .service_fn(|request: Request<()>| async move {
 ///         let token = request.extensions().get::<FencingToken>();
-///         let token = token.ok_or("no token")?.number();
+///         let token = u64::from(token.ok_or("no token")?);
 ///         Ok::<_, BoxError>(Response::new(token)) // send it with every write
 ///     });
 ///
