@@ -1,14 +1,15 @@
 //! Logs an outage in a few lines: its start with its cause, and its end with its duration and its
 //! rejected and failed calls.
 //!
-//! All transitions in between are logged at level debug.
+//! The start is a warning, unless the handle has opened the circuit. All transitions in between
+//! are logged at level debug.
 
 use std::fmt;
 use std::time::Duration;
 
 use crate::failure_history::FAILURE_TTL_FROM_CALL_END;
 use crate::sync::{Lock, Toggle};
-use crate::telemetry::{Labels, event, minor_event};
+use crate::telemetry::{Labels, event, minor_event, warning};
 use crate::time::{self, Instant};
 
 use super::opening::CallStats;
@@ -146,11 +147,16 @@ impl CircuitLog {
             }
             LogEntry::OutageBegins => {
                 let notes = notes_on_opening(transition, reason.stats);
-                event(labels, message, format_args!("{detail}{reason}{notes}"));
+                let log = if is_opened_by_handle(transition) {
+                    event
+                } else {
+                    warning
+                };
+                log(labels, message, format_args!("{detail}{reason}{notes}"));
             }
             LogEntry::FlappingBegins => {
                 let what = "circuit keeps opening";
-                event(labels, what, format_args!("{detail}{reason}"));
+                warning(labels, what, format_args!("{detail}{reason}"));
             }
             LogEntry::OutageEnds(outage) if transition.is_after_expiry => {
                 let summary = outage.summary(rejected, outage.open_until);
@@ -193,9 +199,7 @@ impl History {
     ) -> LogEntry {
         let is_control = transition.to == State::Disabled
             || transition.from == State::ForcedOpen
-            || transition
-                .opened
-                .is_some_and(|it| it.cause == Cause::Handle);
+            || is_opened_by_handle(transition);
         let other = if is_control {
             LogEntry::Control
         } else {
@@ -271,10 +275,13 @@ impl Outage {
     }
 }
 
+fn is_opened_by_handle(transition: Transition) -> bool {
+    let opened = transition.opened;
+    opened.is_some_and(|it| it.cause == Cause::Handle)
+}
+
 fn message(transition: Transition) -> &'static str {
-    let is_control = transition
-        .opened
-        .is_some_and(|it| it.cause == Cause::Handle);
+    let is_control = is_opened_by_handle(transition);
     match transition.to {
         State::Closed if transition.is_after_expiry => "circuit closed untested",
         State::Closed => "circuit closed",

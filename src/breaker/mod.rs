@@ -283,11 +283,11 @@
 //!
 //! | Event | Level | When |
 //! |---|---|---|
-//! | `circuit opened` | info | an outage begins; it has the cause, the first open duration, the failed attempts and the last failure |
+//! | `circuit opened` | warn | an outage begins; it has the cause, the first open duration, the failed attempts and the last failure |
 //! | `circuit closed` | info | the outage ends; it has the duration, and the rejected and failed calls |
 //! | `circuit closed untested` | info | the same if the failures have expired; the service may still be down |
-//! | `circuit keeps opening` | info | the circuit has opened again twice, each time within 25 s. This outage ends once it stays closed for 25 s; its other transitions are at level debug |
-//! | `circuit forced open`, `circuit disabled` | info | the handle was used |
+//! | `circuit keeps opening` | warn | the circuit has opened again twice, each time within 25 s. This outage ends once it stays closed for 25 s; its other transitions are at level debug |
+//! | `circuit forced open`, `circuit disabled` | info | the handle was used. After `open_for`, `circuit opened` has this level too |
 //! | `circuit half open`, `probe failed`, `rejected a call` | debug | during an outage |
 //!
 //! The `detail` of a transition begins with its [epoch](#late-results), which orders the events of

@@ -19,6 +19,18 @@ fn shown(events: &Events) -> Vec<String> {
     lines.map(|line| short(line.fields)).collect()
 }
 
+/// Returns the messages of the warnings.
+fn warnings(events: &Events) -> Vec<String> {
+    let message = |fields: &String| {
+        fields
+            .split(" layer=")
+            .next()
+            .unwrap()
+            .replace("message=", "")
+    };
+    events.warnings_with("").iter().map(message).collect()
+}
+
 /// Makes 50 calls a second.
 async fn steady(service: &Guarded, seconds: u32, act: impl Fn(u32) -> Act) {
     for nth in 0..50 * seconds {
@@ -44,6 +56,7 @@ async fn outage_logs_its_cause_and_its_cost() {
         "circuit closed: epoch 599: after 59.8s, 2691 rejected and 318 failed calls",
     ];
     assert_eq!(shown(&events), expected);
+    assert_eq!(warnings(&events), ["circuit opened"]);
     let is_probe = |line: &String| line.starts_with("message=probe failed");
     assert_eq!(events.fields().into_iter().filter(is_probe).count(), 298);
 }
@@ -71,6 +84,8 @@ async fn circuit_that_flaps_is_one_outage() {
         closed,
     ];
     assert_eq!(messages, [round, round].concat());
+    let warned = [opened, opened, "circuit keeps opening"];
+    assert_eq!(warnings(&events), [warned, warned].concat());
     assert!(lines[5].contains("after 5"), "{}", lines[5]);
 }
 
@@ -84,4 +99,13 @@ async fn idle_hour_is_not_logged_as_a_part_of_the_outage() {
     let expected = "circuit closed untested: epoch 2: after 250.0ms, \
         10 rejected and 20 failed calls; that was 3600s ago";
     assert_eq!(shown(&events)[1..], [expected]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn circuit_that_the_handle_opens_logs_no_warning() {
+    let events = Events::capture();
+    breaker(exact()).1.open_for(SECOND);
+    breaker(exact()).1.force_open();
+    assert_eq!(shown(&events).len(), 2);
+    assert_eq!(warnings(&events), [""; 0]);
 }

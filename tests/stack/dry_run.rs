@@ -242,7 +242,7 @@ async fn circuit_that_would_be_open_opens_when_the_dry_run_ends() {
         events
             .lines()
             .iter()
-            .filter(|line| line.level == Level::INFO && line.fields.contains("circuit opened"))
+            .filter(|line| line.level == Level::WARN && line.fields.contains("circuit opened"))
             .count()
     };
     behind(&layer).oneshot(true).await.unwrap_err();
