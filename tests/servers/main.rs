@@ -12,6 +12,7 @@ mod keyed_handlers;
 mod lag;
 mod limits;
 mod notice;
+mod own_body;
 mod own_timeout;
 mod permits;
 mod retry_page;
