@@ -4,7 +4,7 @@ use crate::classify::{Failure, Outcome};
 use crate::error::ConfigError;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::time::Instant;
-use crate::value::Ratio;
+use crate::value::{IntoRatio, Ratio};
 
 use super::{Budget, Receipt};
 

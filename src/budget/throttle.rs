@@ -4,7 +4,7 @@
 use crate::classify::{Failure, Outcome, Pushback};
 use crate::error::ConfigError;
 use crate::time::Instant;
-use crate::value::Ratio;
+use crate::value::{IntoRatio, Ratio};
 
 use super::bucket::TokenBucket;
 use super::{Budget, Receipt};

@@ -7,7 +7,7 @@ use crate::error::ConfigError;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, Padded, Sharded, is_unsharded, thread_number};
 use crate::time::{self, Instant};
-use crate::value::Ratio;
+use crate::value::{IntoRatio, Ratio};
 
 use super::window::Window;
 use super::{Budget, Receipt};

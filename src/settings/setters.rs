@@ -26,12 +26,12 @@ macro_rules! setters {
     };
     (
         $(#[$doc:meta])*
-        pub fn $field:ident($value:ident: impl IntoRatio) $(= $wrap:path)?;
+        pub fn $field:ident($value:ident: impl $share:ident) $(= $wrap:path)?;
         $($rest:tt)*
     ) => {
         $(#[$doc])*
-        pub fn $field(mut self, $value: impl $crate::value::IntoRatio) -> Self {
-            let $value: $crate::value::Ratio = $crate::value::Unchecked::unchecked($value);
+        pub fn $field(mut self, $value: impl $share) -> Self {
+            let $value = $value.unchecked();
             $(let $value = $wrap($value);)?
             self.$field = $value;
             self

@@ -23,7 +23,7 @@ use mainstay::rate::{Rate, RateLayer};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{self, ClientStack, FunctionStack, PerKeyLayer, SendWith as _, Stack};
 use mainstay::timeout::TimeoutLayer;
-use mainstay::{Kind, Ratio, Rejection};
+use mainstay::{Kind, Rejection};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 use tower::{Layer as _, ServiceExt as _};
@@ -243,7 +243,7 @@ async fn window_of_ten_opens_at_a_failure_with_half_failed() -> Result<(), mains
     let with_window: fn() -> Result<_, mainstay::ConfigError> = || {
         Ok(Stack::plain_client("stock").breaker(
             BreakerConfig::textbook(Duration::from_secs(5))
-                .failure_ratio(Ratio::percent(50)?)
+                .failure_ratio(0.5)
                 .window(Window::Count { calls: 10 }),
         ))
     };

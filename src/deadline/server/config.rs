@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::error::ConfigError;
-use crate::value::Ratio;
+use crate::value::{IntoRatio, Ratio};
 
 /// Settings that decide how much time a request has.
 ///
