@@ -5,7 +5,6 @@ use axum::body::Bytes;
 use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::routing::post;
-use mainstay::http::KeyHeader;
 
 use crate::app::{Keys, Side, keys, place};
 use crate::client::Client;
@@ -34,7 +33,7 @@ async fn keyed_body_over_1_mib_gets_413_despite_axums_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn body_max_raises_the_limit_of_a_keyed_body() {
-    let keys = keys().prepare(KeyHeader::new().body_max(3 * MIB));
+    let keys = keys().body_max(3 * MIB);
     let at_limit = Client::new(app(Side::Outside, keys)).body(vec![0; 3 * MIB]);
     assert_eq!(at_limit.send().await.status, Fresh(201));
     assert_eq!(at_limit.send().await.status, Replay(201));
@@ -45,7 +44,7 @@ async fn body_max_raises_the_limit_of_a_keyed_body() {
 
 #[tokio::test(start_paused = true)]
 async fn body_max_does_not_raise_axums_limit() {
-    let keys = keys().prepare(KeyHeader::new().body_max(8 * MIB));
+    let keys = keys().body_max(8 * MIB);
     let client = Client::new(app(Side::Outside, keys)).body(vec![0; 4 * MIB + 1]);
     assert_eq!(client.send().await.status, Fresh(413));
     assert_eq!(client.send().await.status, Replay(413));
