@@ -25,7 +25,7 @@
 //!
 //! ```
 //! use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
-//! use mainstay::{Executed, Kind, Ratio, StackError};
+//! use mainstay::{Executed, Kind, StackError};
 //! use std::time::Duration;
 //! use tower::{BoxError, Service, ServiceBuilder, ServiceExt};
 //!
@@ -34,7 +34,7 @@
 //! let config = BreakerConfig::default()
 //!     .min_calls(4)
 //!     .open_base(Duration::from_secs(5))
-//!     .jitter(Ratio::ZERO);
+//!     .jitter(0.0);
 //! let layer = BreakerLayer::new("payments", config)?;
 //! let circuit = layer.handle();
 //! let mut service = ServiceBuilder::new()
@@ -283,11 +283,11 @@
 //!
 //! | Event | Level | When |
 //! |---|---|---|
-//! | `circuit opened` | info | an outage begins; it has the cause, the first open duration, the failed attempts and the last failure |
+//! | `circuit opened` | warn | an outage begins; it has the cause, the first open duration, the failed attempts and the last failure |
 //! | `circuit closed` | info | the outage ends; it has the duration, and the rejected and failed calls |
 //! | `circuit closed untested` | info | the same if the failures have expired; the service may still be down |
-//! | `circuit keeps opening` | info | the circuit has opened again twice, each time within 25 s. This outage ends once it stays closed for 25 s; its other transitions are at level debug |
-//! | `circuit forced open`, `circuit disabled` | info | the handle was used |
+//! | `circuit keeps opening` | warn | the circuit has opened again twice, each time within 25 s. This outage ends once it stays closed for 25 s; its other transitions are at level debug |
+//! | `circuit forced open`, `circuit disabled` | info | the handle was used. After `open_for`, `circuit opened` has this level too |
 //! | `circuit half open`, `probe failed`, `rejected a call` | debug | during an outage |
 //!
 //! The `detail` of a transition begins with its [epoch](#late-results), which orders the events of
@@ -313,6 +313,7 @@ mod config;
 #[cfg(feature = "serde")]
 mod config_serde;
 mod defaults;
+mod failure_count;
 mod future;
 mod half_open;
 mod hung_calls;
@@ -339,6 +340,7 @@ mod model_tests;
 mod policy_tests;
 
 pub use config::{BreakerConfig, Cancelled, OnPushback, Rule};
+pub use failure_count::IntoFailureCount;
 pub use future::{AtResponse, ResponseFuture, Settle, Unsettled};
 pub use layer::{BreakerHandle, BreakerLayer};
 pub use report::StateWatch;

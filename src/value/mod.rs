@@ -3,6 +3,7 @@
 mod config_error;
 #[cfg(any(feature = "balance", feature = "switch"))]
 pub(crate) mod hash;
+mod into_ratio;
 mod name;
 mod quantile;
 mod rate;
@@ -16,6 +17,8 @@ mod rng;
 pub use config_error::ConfigError;
 #[cfg(feature = "stack-file")]
 pub(crate) use config_error::readable_value;
+pub(crate) use into_ratio::Unchecked;
+pub use into_ratio::{IntoOptionalRatio, IntoRatio};
 pub use name::Name;
 #[cfg(any(feature = "balance", feature = "stack-file"))]
 pub(crate) use name::normalize_name;
