@@ -351,5 +351,4 @@ impl Semaphore {
 }
 
 #[cfg(test)]
-#[path = "semaphore_tests.rs"]
 mod tests;

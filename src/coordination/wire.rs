@@ -59,5 +59,4 @@ where
 }
 
 #[cfg(test)]
-#[path = "wire_tests.rs"]
 mod tests;

@@ -219,5 +219,4 @@ impl fmt::Debug for Text {
 }
 
 #[cfg(test)]
-#[path = "wire_tests.rs"]
 mod tests;

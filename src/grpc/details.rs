@@ -109,5 +109,4 @@ fn duration(seconds: u64, nanos: u64) -> Option<Duration> {
 }
 
 #[cfg(test)]
-#[path = "details_tests.rs"]
 pub(super) mod tests;

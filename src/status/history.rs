@@ -201,5 +201,4 @@ fn count_unsuccessful_and_all<'a>(points: impl Iterator<Item = &'a Point>) -> (u
 }
 
 #[cfg(test)]
-#[path = "history_tests.rs"]
 mod tests;

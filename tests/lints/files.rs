@@ -6,10 +6,7 @@ use crate::Fault;
 use crate::levels::{self, Level};
 use crate::source::{Source, Tree};
 
-/// Unit tests are inline, or in a file `x_tests.rs` beside the code.
-const NO_NAMES: &[&str] = &[
-    "common", "helper", "helpers", "misc", "tests", "util", "utils",
-];
+const NO_NAMES: &[&str] = &["common", "helper", "helpers", "misc", "util", "utils"];
 
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     let mut faults: Vec<_> = tree.product().filter_map(name).collect();

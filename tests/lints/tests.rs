@@ -111,7 +111,7 @@ fn core_modules_and_the_test_kit_use_no_pattern() {
     );
     let uses_the_kit = "use crate::test_util::Probe;";
     with("src/retry/random_tests/world.rs", uses_the_kit, &[]);
-    with("src/retry/policy_tests.rs", uses_the_kit, &[]);
+    with("src/retry/policy/tests.rs", uses_the_kit, &[]);
     with(
         "src/retry/policy.rs",
         uses_the_kit,
@@ -167,7 +167,7 @@ fn file_names_and_module_roots_are_checked() {
         "",
         &["src/error/utils.rs:1: a file name without meaning"],
     );
-    with("src/retry/policy_tests.rs", "", &[]);
+    with("src/retry/policy/tests.rs", "", &[]);
     with(
         "src/cache/layer.rs",
         "",

@@ -243,12 +243,9 @@ impl fmt::Debug for Permit {
 }
 
 #[cfg(all(test, not(mainstay_loom)))]
-#[path = "fencing_entry_tests.rs"]
 mod entry_tests;
 #[cfg(all(test, not(mainstay_loom)))]
-#[path = "fencing_tests.rs"]
 mod tests;
 
 #[cfg(all(test, mainstay_loom))]
-#[path = "fencing_loom_tests.rs"]
 mod loom_tests;

@@ -460,7 +460,6 @@ impl Proposer {
 }
 
 #[cfg(test)]
-#[path = "state_key_tests.rs"]
 mod key_tests;
 #[cfg(test)]
 pub(in crate::coordination) use key_tests::{ProposerKey, ReplyKind};

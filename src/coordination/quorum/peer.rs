@@ -140,5 +140,4 @@ where
 }
 
 #[cfg(all(test, not(mainstay_loom)))]
-#[path = "peer_tests.rs"]
 mod tests;

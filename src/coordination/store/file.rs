@@ -257,8 +257,6 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 #[cfg(all(test, not(mainstay_loom)))]
-#[path = "file_power_tests.rs"]
 mod power_tests;
 #[cfg(all(test, unix, not(mainstay_loom)))]
-#[path = "file_tests.rs"]
 mod tests;

@@ -214,5 +214,4 @@ fn byte(slot: &[u8], at: usize) -> u8 {
 }
 
 #[cfg(test)]
-#[path = "journal_tests.rs"]
 mod tests;
