@@ -42,7 +42,7 @@ mod failed;
 mod kind;
 mod layer;
 mod rejection;
-mod stack;
+mod stack_error;
 
 pub use crate::value::ConfigError;
 pub(crate) use boxed::{boxed_rejection, rejection_in_box};
@@ -51,6 +51,6 @@ pub(crate) use kind::Class;
 pub use kind::Kind;
 pub use layer::{ErrorLayer, ErrorService, ResponseFuture, layer};
 pub use rejection::{Executed, Rejection};
-pub(crate) use stack::Cause;
-pub(crate) use stack::SOURCE_DEPTH_MAX;
-pub use stack::{Error, StackError};
+pub(crate) use stack_error::InnerError;
+pub(crate) use stack_error::SOURCE_DEPTH_MAX;
+pub use stack_error::{Error, StackError};

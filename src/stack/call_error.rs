@@ -3,7 +3,7 @@
 use std::error::Error as StdError;
 use std::fmt;
 
-use crate::error::{Cause, Class, Error, Executed, Rejection};
+use crate::error::{Class, Error, Executed, InnerError, Rejection};
 
 /// The error of [`run`](super::FunctionStack::run), [`run_if`](super::FunctionStack::run_if) and
 /// `send_with`: a rejection, or the error `E` of the last attempt.
@@ -110,7 +110,7 @@ impl<E: fmt::Display> fmt::Display for CallError<E> {
     }
 }
 
-impl<E: Cause + 'static> StdError for CallError<E> {
+impl<E: InnerError + 'static> StdError for CallError<E> {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         Some(match &self.error {
             Error::Rejected(rejection) => rejection,

@@ -42,7 +42,7 @@ pub(crate) fn warn_of_unsupported_client<E: StackError + 'static>(error: &E, nam
 
 /// Reads only the type. The text of a user's error can be costly to format, and its code can panic.
 fn unsupported_client<E: StackError + 'static>(error: &E) -> Option<&'static Client> {
-    if error.rejection().is_some() || stack::service_error(error).is_some() {
+    if error.rejection().is_some() || service_error::service_error(error).is_some() {
         return None;
     }
     Client::of_type::<E>()

@@ -33,7 +33,7 @@ pub(crate) fn rows(matrix: &mut Matrix) {
         (layer.expect(VALID), error::layer()).layer(probe)
     });
     matrix.row(&throttle.metered("throttle"));
-    // Hedges are planned, but are never due. `tests/limits` sends them.
+    // Hedges are planned, but are never due. `tests/hedge_throttle_quota` sends them.
     let hedge = Subject::new("hedge", |probe| {
         let config = HedgeConfig::default().min_calls(1);
         let layer = HedgeLayer::new("contract", config.min_delay(Duration::from_secs(60)));

@@ -1,5 +1,6 @@
 //! Requests and responses over HTTP: their bodies, the responses for rejections, and whole stacks.
 
+mod body_timeout;
 mod client;
 mod drain;
 mod readers;
@@ -8,4 +9,3 @@ mod respond;
 mod stack;
 #[path = "../support/mod.rs"]
 pub mod support;
-mod timed;

@@ -185,12 +185,12 @@ impl<E: fmt::Display> fmt::Display for Error<E> {
     note = "the stack of a tonic client takes `.boxed_errors()` instead of `.own_error()`",
     note = "for an error type of your own, implement `std::error::Error`"
 )]
-pub trait Cause: StdError {}
+pub trait InnerError: StdError {}
 
 #[diagnostic::do_not_recommend]
-impl<E: StdError> Cause for E {}
+impl<E: StdError> InnerError for E {}
 
-impl<E: Cause> StdError for Error<E> {
+impl<E: InnerError> StdError for Error<E> {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         let wants_rejection = boxed::take_wants_rejection();
         match self {
