@@ -1,4 +1,4 @@
-# Runs the examples, and the test programs of tests/processes. Part of .ci/run.
+# Runs the examples, and the test programs of e2e/processes. Part of .ci/run.
 # shellcheck shell=bash disable=SC2154 # .ci/run sets $scratch and $target
 
 step_examples() {

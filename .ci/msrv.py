@@ -2,7 +2,7 @@
 
     msrv.py main      the main crate's library, with all features
     msrv.py others    the other published libraries, the main crate's tests and examples, and the packages in
-                      `examples` and `tests`
+                      `examples` and `e2e`
 
 The minimums come from the manifests. The script fails if docs/stability.md states another one.
 """
@@ -78,7 +78,7 @@ def other_builds(section: str, libraries: list[Package], programs: list[Package]
 def main() -> None:
     [crate] = read_packages(".")
     libraries = [package for package in read_packages("crates/*", "stores/*") if package.is_published]
-    programs = [crate, *read_packages("examples/*", "tests/*")]
+    programs = [crate, *read_packages("examples/*", "e2e/*")]
     section = (ROOT / PAGE).read_text(encoding="utf-8").partition("\n## Minimum Rust\n")[2].partition("\n## ")[0]
     check_page(section, libraries + programs, crate.minimum)
     match sys.argv[1:]:

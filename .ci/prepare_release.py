@@ -26,7 +26,7 @@ NOTES = [
 # These are wider than the replacements, so that a new wording is noticed.
 LEFTOVERS = [
     # The examples and tests stay unpublished.
-    r"(?<!`tests`\sare\s)(?:not|n't) (?:been |yet )*published|unpublished",
+    r"(?<!`e2e`\sare\s)(?:not|n't) (?:been |yet )*published|unpublished",
     r"not yet released|not released yet",
     r"until (?:the crates?|mainstay\S*) (?:is|are) published",
     r"not (?:yet )?on crates\.io",

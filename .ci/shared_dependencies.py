@@ -4,7 +4,7 @@ A dependency is shared if its types or its global state pass between a user's co
 such a crate, the user's program does not compile, or silently loses metrics, spans or the causes of errors.
 `cargo update` cannot find this, because it stays within the ranges of our manifests.
 
-It also fails if `tests/middleware` does not use the newest version of a crate whose code the guide shows.
+It also fails if `e2e/middleware` does not use the newest version of a crate whose code the guide shows.
 """
 
 import re
@@ -71,9 +71,9 @@ def newest() -> dict[str, str]:
 
 def outdated_middleware(versions: dict[str, str]) -> list[str]:
     """Returns a message for each middleware that is tested with an older series."""
-    tested = tomllib.loads((ROOT / "tests/middleware/Cargo.toml").read_text(encoding="utf-8"))["dev-dependencies"]
+    tested = tomllib.loads((ROOT / "e2e/middleware/Cargo.toml").read_text(encoding="utf-8"))["dev-dependencies"]
     return [
-        f"`cargo add` chooses {name} {versions[name]}, but tests/middleware uses {tested[name]}; "
+        f"`cargo add` chooses {name} {versions[name]}, but e2e/middleware uses {tested[name]}; "
         "update it, and the pages that name that version"
         for name in MIDDLEWARE
         if series(versions[name]) != series(tested[name])

@@ -2,7 +2,7 @@
 #
 # Cargo builds a dependency again for each set of its features. So the steps select only three sets of packages:
 # the crate as `cargo test` builds it, the other members, and the whole workspace for checks that generate no code.
-# tests/workspace_hack lets the first two share their build.
+# e2e/workspace_hack lets the first two share their build.
 # shellcheck shell=bash disable=SC2154 # .ci/run sets $scratch, $target and $module, and tools.sh sets $python
 
 others=(--locked --workspace --exclude mainstay --all-features)
@@ -235,7 +235,7 @@ step_interop() {
     need_python_packages
     need_programs nginx
     step_build
-    "$python" tests/interop/checks.py "$target/debug/mainstay-interop"
+    "$python" e2e/interop/checks.py "$target/debug/mainstay-interop"
     timeout 120 "$python" examples/grpc/grpcio_check.py "$target/debug/mainstay-grpc-example"
 }
 
@@ -244,7 +244,7 @@ step_deployments() {
     need_python_packages
     need_programs haproxy
     step_build
-    timeout 600 "$python" tests/interop/deployments.py "$target/debug/mainstay-interop"
+    timeout 600 "$python" e2e/interop/deployments.py "$target/debug/mainstay-interop"
 }
 
 # The public suite for HTTP caches, through a proxy with our cache. All of it listens on 127.0.0.1.
@@ -255,7 +255,7 @@ step_cache-suite() {
     step_build
     mkdir -p "$suite"
     npm install --prefix "$suite" --ignore-scripts --no-audit --no-fund --loglevel error http-cache-tests@0.4.5
-    timeout 300 node tests/interop/cache-suite/run.mjs "$target/debug/mainstay-interop" \
+    timeout 300 node e2e/interop/cache-suite/run.mjs "$target/debug/mainstay-interop" \
         "$suite/node_modules/http-cache-tests" 125
 }
 
@@ -339,7 +339,7 @@ enter_copy() {
 # `src/guess` relies on a type name of octocrab. The crate does not depend on octocrab, so users may have any version.
 # `cargo update` alone would stay within the version of the manifest.
 test_newest_sdks() {
-    local manifest=--manifest-path=tests/sdks/Cargo.toml
+    local manifest=--manifest-path=e2e/sdks/Cargo.toml
     # The newest dependencies of the SDKs' build scripts can need a newer Rust than CI's.
     local -x CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS=fallback
     cargo remove "$manifest" octocrab
@@ -492,7 +492,7 @@ step_sdks() {
 
 # The programs of docs/frameworks.md, with the real frameworks. They share no build with the other steps.
 step_frameworks() {
-    local manifest=--manifest-path=tests/frameworks/Cargo.toml
+    local manifest=--manifest-path=e2e/frameworks/Cargo.toml
     part fmt rustfmt
     cargo fmt "$manifest" --check
     CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/frameworks tested cargo test --locked --quiet "$manifest"
@@ -516,9 +516,9 @@ step_dashboard() {
     check_package dashboard
 }
 
-# check_package <name>: lints and tests a package in tests/ that shares no build with the other steps.
+# check_package <name>: lints and tests a package in e2e/ that shares no build with the other steps.
 check_package() {
-    local manifest=--manifest-path=tests/$1/Cargo.toml
+    local manifest=--manifest-path=e2e/$1/Cargo.toml
     export CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/$1
     part fmt rustfmt
     part clippy

@@ -114,10 +114,10 @@ need_protoc() {
     [ -e /usr/include/google/protobuf/descriptor.proto ] || install protobuf-compiler libprotobuf-dev
 }
 
-# Sets $python to an interpreter that has the linters and the packages of `tests/interop`.
+# Sets $python to an interpreter that has the linters and the packages of `e2e/interop`.
 need_python_packages() {
     python=$target/python/bin/python
     python3 -c 'import ensurepip' 2>/dev/null || install python3-venv
     [ -x "$python" ] || python3 -m venv "$target/python"
-    "$python" -m pip install --quiet --disable-pip-version-check -r .ci/requirements.txt -r tests/interop/requirements.txt
+    "$python" -m pip install --quiet --disable-pip-version-check -r .ci/requirements.txt -r e2e/interop/requirements.txt
 }

@@ -246,7 +246,7 @@ pub mod balancing {}
 #[cfg_attr(doc, doc = include_str!("../docs/batch-mode.md"))]
 pub mod batch_mode {}
 
-// `tests/recipes` runs the code of this page.
+// `e2e/recipes` runs the code of this page.
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/batching.md"))]
 pub mod batching {}
 
@@ -606,7 +606,7 @@ pub mod changelog {}
 #[cfg_attr(doc, doc = include_str!("../docs/clients.md"))]
 pub mod clients {}
 
-// `tests/consumers` runs the code of this page.
+// `e2e/consumers` runs the code of this page.
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
@@ -896,7 +896,7 @@ pub mod features {}
 #[cfg_attr(doc, doc = include_str!("../docs/first-steps.md"))]
 pub mod first_steps {}
 
-// The package `tests/frameworks` runs the code of this page.
+// The package `e2e/frameworks` runs the code of this page.
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
@@ -1217,7 +1217,7 @@ pub mod migrating {}
 #[cfg_attr(doc, doc = include_str!("../docs/operations.md"))]
 pub mod operations {}
 
-// `tests/recipes` runs the code of this page.
+// `e2e/recipes` runs the code of this page.
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
@@ -1334,7 +1334,7 @@ pub mod retry {}
 #[cfg_attr(doc, doc = include_str!("../docs/retry-storm.md"))]
 pub mod retry_storm {}
 
-// `tests/recipes` runs the code of this page.
+// `e2e/recipes` runs the code of this page.
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
@@ -1362,7 +1362,7 @@ pub mod scatter {}
 #[cfg_attr(doc, doc = include_str!("../docs/scheduled-jobs.md"))]
 pub mod scheduled_jobs {}
 
-// The package `tests/sdks` runs the code of this page.
+// The package `e2e/sdks` runs the code of this page.
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",

@@ -2,7 +2,7 @@
 //!
 //! Any release of such a crate can make a guess wrong. So each guess has a test against the real
 //! crate, and `.ci/run newest-dependencies` runs these tests with the newest versions. That
-//! includes `tests/sdks`, with the newest octocrab.
+//! includes `e2e/sdks`, with the newest octocrab.
 //!
 //! The table shows the result of a guess that no longer matches. The rows in **bold** can also fail
 //! to the unsafe side:
@@ -21,9 +21,9 @@
 //! |---|---|---|---|
 //! | **the names of tower's and tower-http's layers** | whether a rejection releases an idempotency key | the key stays claimed | `type_names` |
 //! | **the name of tower-http's `FollowRedirect`** | whether a failed connection proves that a POST did not run | the POST is sent again | `tests/transport` |
-//! | **the name of octocrab's body** | whether a clone is a whole request | the body's public name still matches | `tests/sdks/tests` |
+//! | **the name of octocrab's body** | whether a clone is a whole request | the body's public name still matches | `e2e/sdks/tests` |
 //! | the names of tonic's `Channel` and of its error | whether a timeout ends the wait for readiness | only a deadline ends that wait | `type_names`, `tests/grpc/stalled_channel.rs` |
-//! | the name of tonic's `InterceptedService`, which is ready whenever its inner service is | the same, for a channel inside an interceptor | only a deadline ends that wait | `type_names`, `tests/recipes/pages/stalled_channel` |
+//! | the name of tonic's `InterceptedService`, which is ready whenever its inner service is | the same, for a channel inside an interceptor | only a deadline ends that wait | `type_names`, `e2e/recipes/pages/stalled_channel` |
 //! | the names of the layers between a timeout and a channel | whether a recent timeout shortens that wait | the first wait lasts ten limits | `type_names`, `tests/grpc/stalled_channel.rs` |
 //! | the name of `Response` | a warning | the warning is missing | `type_names` |
 //! | **the name of `http`'s `Request`** | whether a retry or hedge layer from `new` repeats a request | it repeats each request | `type_names` |

@@ -1,4 +1,4 @@
-//! Lifetimes, validation and invalidation by RFC 9111. The suite in `tests/interop` has more.
+//! Lifetimes, validation and invalidation by RFC 9111. The suite in `e2e/interop` has more.
 
 use futures::future::join_all;
 use mainstay::Deadline;

@@ -1,5 +1,5 @@
 //! A rejection inside the idempotency layer frees its key only if the request provably did not run,
-//! or if the user has declared that. `tests/keys` tries random apps.
+//! or if the user has declared that. `e2e/keys` tries random apps.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -126,7 +126,15 @@ fn unknown_metrics(tree: &Tree) -> Vec<Fault> {
 }
 
 fn paths(tree: &Tree, page: &Page) -> Vec<Fault> {
-    let roots = ["src/", "tests/", "examples/", "benches/", "docs/", ".ci/"];
+    let roots = [
+        "src/",
+        "tests/",
+        "e2e/",
+        "examples/",
+        "benches/",
+        "docs/",
+        ".ci/",
+    ];
     let is_path = |letter: char| letter.is_alphanumeric() || "_-./".contains(letter);
     let mut faults = Vec::new();
     for (line, text) in lines(page) {

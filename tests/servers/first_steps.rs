@@ -1,5 +1,5 @@
 //! Short advice from `docs/first-steps.md`, and from the pages on errors, traces and locks that it
-//! leads to. `tests/recipes` runs their programs.
+//! leads to. `e2e/recipes` runs their programs.
 
 use std::future::ready;
 use std::io;

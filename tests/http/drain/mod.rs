@@ -1,4 +1,4 @@
-//! `DrainBodyLayer`. `tests/interop` runs it behind nginx.
+//! `DrainBodyLayer`. `e2e/interop` runs it behind nginx.
 
 mod connection;
 mod limits;

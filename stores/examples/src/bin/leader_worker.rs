@@ -1,4 +1,4 @@
-//! The test program `failover` of `tests/processes`, with its lease in PostgreSQL, Redis or etcd.
+//! The test program `failover` of `e2e/processes`, with its lease in PostgreSQL, Redis or etcd.
 //!
 //! ```text
 //! cargo run -p mainstay-store-examples --bin leader_worker -- postgres://postgres@127.0.0.1/shop
@@ -9,13 +9,13 @@
 //! Of three worker processes, one leads and writes to a file, which compares its fencing token. The
 //! leader is paused and killed in turn.
 
-#[path = "../../../../tests/processes/src/bin/failover/leader.rs"]
+#[path = "../../../../e2e/processes/src/bin/failover/leader.rs"]
 mod leader;
-#[path = "../../../../tests/processes/src/bin/failover/resource.rs"]
+#[path = "../../../../e2e/processes/src/bin/failover/resource.rs"]
 mod resource;
-#[path = "../../../../tests/processes/src/bin/failover/wire.rs"]
+#[path = "../../../../e2e/processes/src/bin/failover/wire.rs"]
 mod wire;
-#[path = "../../../../tests/processes/src/bin/failover/workers.rs"]
+#[path = "../../../../e2e/processes/src/bin/failover/workers.rs"]
 mod workers;
 
 use mainstay::coordination::{NodeId, Timing};
