@@ -54,7 +54,7 @@
 //! ```
 //!
 //! # A contract for layers
-//! `tests/contract.rs` of this crate checks these rules for each of its layers. Check them for
+//! `tests/contract/main.rs` of this crate checks these rules for each of its layers. Check them for
 //! yours too:
 //!
 //! 1. Each call of the inner service follows a `Ready` of the same instance.

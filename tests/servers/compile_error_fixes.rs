@@ -1,4 +1,4 @@
-//! The cures of the errors in `tests/compile_fail/axum_guesses.rs`.
+//! The cures of the errors in `tests/compile_fail/programs/axum_guesses.rs`.
 
 use std::future::pending;
 use std::sync::Arc;

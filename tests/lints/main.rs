@@ -4,21 +4,13 @@
 use std::fmt;
 use std::path::Path;
 
-#[path = "lints/code.rs"]
 mod code;
-#[path = "lints/docs.rs"]
 mod docs;
-#[path = "lints/files.rs"]
 mod files;
-#[path = "lints/levels.rs"]
 mod levels;
-#[path = "lints/links.rs"]
 mod links;
-#[path = "lints/prose.rs"]
 mod prose;
-#[path = "lints/source.rs"]
 mod source;
-#[path = "lints/tests.rs"]
 mod tests;
 
 use source::Tree;
@@ -80,14 +72,14 @@ fn the_repository_follows_its_rules() {
 
 #[test]
 fn the_front_page_includes_the_readme_and_has_no_copy() {
-    let root = include_str!("../src/lib.rs");
+    let root = include_str!("../../src/lib.rs");
     let include = r#"doc = include_str!("../README.md")"#;
     // One include is rendered, and the other runs the programs.
     assert!(root.contains(&format!("#![cfg_attr(all(doc, not(doctest)), {include})]")));
     assert!(root.contains(&format!("#[cfg(doctest)]\n#[{include}]")));
     assert_eq!(root.matches(include).count(), 2);
     assert!(!root.contains("```"), "programs belong in README.md");
-    let readme = include_str!("../README.md");
+    let readme = include_str!("../../README.md");
     let blocks = readme.split("```").skip(1).step_by(2);
     let programs = blocks.filter(|block| block.starts_with("rust")).count();
     assert_eq!(programs, 5, "more programs belong in docs/first-steps.md");
@@ -95,7 +87,7 @@ fn the_front_page_includes_the_readme_and_has_no_copy() {
 
 #[test]
 fn the_guide_has_every_page_of_the_manual() {
-    let guide = include_str!("../src/guide.rs");
+    let guide = include_str!("../../src/guide.rs");
     for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/docs")).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_some_and(|extension| extension == "md") {
@@ -108,12 +100,12 @@ fn the_guide_has_every_page_of_the_manual() {
 
 #[test]
 fn each_kind_has_a_row_in_the_tests_of_the_log() {
-    let table = include_str!("logs/kinds.rs")
+    let table = include_str!("../logs/kinds.rs")
         .split_once("const TABLE")
         .unwrap()
         .1;
     let table = table.split_once("\n];").unwrap().0;
-    let list = include_str!("../src/error/kind.rs")
+    let list = include_str!("../../src/error/kind.rs")
         .split_once("\nkinds! {")
         .unwrap()
         .1;

@@ -7,23 +7,14 @@
 //! its contract. The cache is missing because it calls its inner service in another task.
 //! `cache/fetches.rs` tests its drops and panics.
 
-#[path = "contract/clauses.rs"]
 mod clauses;
-#[path = "contract/counts.rs"]
 mod counts;
-#[path = "contract/envelope.rs"]
 mod envelope;
-#[path = "contract/faults.rs"]
 mod faults;
-#[path = "contract/limits.rs"]
 mod limits;
-#[path = "contract/matrix.rs"]
 mod matrix;
-#[path = "contract/streamed.rs"]
 mod streamed;
-#[path = "contract/subject.rs"]
 mod subject;
-#[path = "contract/traced_request.rs"]
 mod traced_request;
 
 use std::time::Duration;

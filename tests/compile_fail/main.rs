@@ -1,6 +1,6 @@
 //! Tests the compiler errors for stacks that are built incorrectly.
 //!
-//! Each wrong program is one function of a file in `tests/compile_fail`. Two generated files stand
+//! Each wrong program is one function of a file in `tests/compile_fail/programs`. Two generated files stand
 //! beside that file:
 //!
 //! - `.hints` lists the functions that must fail, and the hints of `src/` that each must show. It
@@ -24,9 +24,7 @@ use crate::rustc::{CompileError, Libraries};
 mod cargo;
 #[path = "support/compiler.rs"]
 pub mod compiler;
-#[path = "compile_fail/harness/hints.rs"]
 mod hints;
-#[path = "compile_fail/harness/rustc.rs"]
 mod rustc;
 
 /// Correct programs that only a limit of rustc rejects. A later compiler may accept them.
@@ -43,9 +41,9 @@ const COMMENTS_IN_IMPLS: [&str; 2] = ["// an HTTP client's stack", "// a fetch r
 /// Rust 1.94 quotes the `impl`, and Rust 1.88 does not.
 const QUOTES_IMPLS_SINCE: u32 = 94;
 
-/// Returns the files of `tests/compile_fail` with an extension.
+/// Returns the files of `tests/compile_fail/programs` with an extension.
 fn files(extension: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir("tests/compile_fail").unwrap();
+    let entries = fs::read_dir("tests/compile_fail/programs").unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     let paths = paths.filter(|path| path.extension().is_some_and(|its| its == extension));
     paths.collect()
