@@ -18,14 +18,12 @@ use http::{HeaderMap, Method, StatusCode};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use serde_json::Value;
+use test_support::cargo;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-
-#[path = "support/cargo.rs"]
-mod cargo;
 
 const SHORT: [&str; 8] = [
     "timeout",

@@ -7,12 +7,8 @@ use futures::FutureExt as _;
 use mainstay::Rng;
 use mainstay::context::{Carrier, Field};
 use mainstay::trace::{TraceClientLayer, TraceContext, TraceServerLayer};
+use test_support::assert_allocations;
 use tower::{Layer as _, Service as _};
-
-use crate::compiler::assert_allocations;
-
-#[path = "support/compiler.rs"]
-pub mod compiler;
 
 const PARENT: &[u8] = b"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 

@@ -1,10 +1,6 @@
 //! A client without its feature causes one warning. The step `keys` runs this test without the
 //! feature `hyper-util`, and the step `stores` runs it with that feature.
 
-#[path = "../support/events.rs"]
-#[expect(clippy::missing_panics_doc, reason = "only tests call these functions")]
-pub mod events;
-
 use std::fmt;
 
 use http::{Request, Response};
@@ -14,9 +10,8 @@ use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::retry::RetryLayer;
 use mainstay::stack::Stack;
 use mainstay::{Failure, Outcome, transport};
+use test_support::Events;
 use tower::{BoxError, Layer as _, Service, ServiceExt as _, service_fn};
-
-use events::Events;
 
 /// Sends requests without a host, and returns the warnings about the feature.
 async fn warnings(service: impl Service<Request<String>> + Clone) -> usize {

@@ -8,7 +8,7 @@ use crate::sync::Lock;
 use crate::telemetry::{Labels, warning};
 use crate::value::Name;
 
-use super::stack;
+use super::service_error;
 
 /// The number of names that get a warning. All have the same remedy, and a stack for each host
 /// would otherwise flood the log.

@@ -4,5 +4,3 @@ mod mistakes;
 mod orders;
 mod runtime;
 mod settings;
-#[path = "../support/mod.rs"]
-pub mod support;

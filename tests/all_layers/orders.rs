@@ -18,11 +18,10 @@ use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, Me
 use mainstay::retry::RetryLayer;
 use mainstay::timeout::TimeoutLayer;
 use mainstay::trace::{TraceContext, TraceServerLayer};
+use test_support::{Events, MS, SECOND};
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{Layer as _, ServiceExt as _};
-
-use crate::support::{Events, MS, SECOND};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 /// The failures that open the circuit. They are few, so that the test is quick, but more than the

@@ -17,9 +17,8 @@ use mainstay::idempotency::{
 };
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
+use test_support::SECOND;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
-
-use crate::support::SECOND;
 
 #[track_caller]
 fn assert_names<T>(layer: &str, call: impl Future<Output = T>) {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::Response;
 use mainstay::Rng;
 use mainstay::idempotency::{Duplicates, IdempotencyConfig, MemoryStore, MemoryStoreConfig};
+use test_support::{runtime, seeds, short_or};
 use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, ServiceExt};
 
@@ -14,7 +15,6 @@ use crate::caller::{client, reports_nothing_happened, request};
 use crate::handler::{ChargeLog, Handlers, Random};
 use crate::network::Network;
 use crate::server::{Server, ServerConfig};
-use crate::support::{runtime, seeds, short_or};
 
 const PAYMENTS: u64 = 6;
 

@@ -11,8 +11,3 @@ mod network;
 mod outages;
 mod results;
 mod server;
-#[path = "../support/mod.rs"]
-pub mod support;
-#[expect(dead_code, reason = "these tests make only unary calls")]
-#[path = "../tonic_fixtures/mod.rs"]
-mod tonic_fixtures;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay::idempotency::{Duplicates, IdempotencyConfig, MemoryStore, MemoryStoreConfig};
+use test_support::MS;
 use tokio::time::sleep;
 use tower::ServiceExt;
 
@@ -11,7 +12,6 @@ use crate::caller::{client, kind, request};
 use crate::handler::{ChargeLog, Handlers, Step};
 use crate::network::Network;
 use crate::server::{Server, ServerConfig};
-use crate::support::MS;
 
 fn network(config: IdempotencyConfig, steps: &[Step]) -> (Network, ChargeLog) {
     let handlers = Handlers {

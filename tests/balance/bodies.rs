@@ -16,13 +16,13 @@ use mainstay::grpc::IdempotentMethods;
 use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer};
 use mainstay::stack::Stack;
 use mainstay::{Deadline, Rng};
+use test_support::{MS, SECOND};
 use tokio::time::sleep;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
 use tower::{Layer as _, ServiceExt, service_fn};
 
 use crate::fixtures::{ejected, in_flight};
-use crate::support::{MS, SECOND};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum End {

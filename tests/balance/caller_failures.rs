@@ -3,6 +3,7 @@
 use futures::future::join_all;
 use http::Request;
 use mainstay::balance::Endpoint;
+use test_support::{MS, SECOND, few_of};
 use tokio::time::{sleep, timeout};
 use tower::service_fn;
 
@@ -10,7 +11,6 @@ use crate::fixtures::{
     Act, Fleet, Replica, WORKS, boxed, ejected, get, in_turn, paced, pool, respond, stack,
 };
 use crate::scenario::SplitMix;
-use crate::support::{MS, SECOND, few_of};
 
 #[tokio::test(start_paused = true)]
 async fn quota_of_one_caller_ejects_no_replica() {

@@ -9,6 +9,7 @@ use mainstay::balance::{
 };
 use mainstay::stack::Registry;
 use mainstay::status::Health;
+use test_support::{Events, MS, SECOND, runtime};
 use tokio::net::TcpListener;
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
@@ -21,7 +22,6 @@ use tower::{BoxError, ServiceExt, service_fn};
 use crate::fixtures::{
     Act, Fleet, Pool, Replica, WORKS, boxed, ejected, failed, in_turn, is_degraded, paced, pool,
 };
-use crate::support::{Events, MS, SECOND, runtime};
 
 /// Returns a pool that sends its calls to one fleet, and its checks to another.
 pub(crate) fn checked(calls: &Fleet, checks: &Fleet, tiers: &[u8]) -> Pool {

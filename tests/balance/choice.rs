@@ -13,6 +13,7 @@ use mainstay::balance::Endpoint;
 use mainstay::budget::{TokenBudget, TokenConfig, Unlimited};
 use mainstay::hedge::HedgeConfig;
 use mainstay::stack::Stack;
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 use tower::Service;
 use tower::limit::ConcurrencyLimit;
@@ -20,7 +21,6 @@ use tower::limit::ConcurrencyLimit;
 use crate::fixtures::{
     Act, Fleet, Replica, WORKS, boxed, ejected, failed, get, in_flight, in_turn, paced, pool, stack,
 };
-use crate::support::{MS, SECOND};
 
 #[tokio::test(start_paused = true)]
 async fn healthy_endpoints_get_equal_shares() {

@@ -12,10 +12,9 @@ use mainstay::balance::{Balance, BalanceConfig, BalanceLayer, Dns, Endpoint};
 use mainstay::grpc::IdempotentMethods;
 use mainstay::http::{ByStatus, ReqwestService};
 use mainstay::stack::{SendWith, Stack};
+use test_support::refusing_address;
 use tokio::net::TcpListener;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
-
-use crate::support::refusing_address;
 
 /// Starts a server that returns the `Host` and the target of each request.
 async fn echo() -> SocketAddr {

@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mainstay::balance::{Balance, BalanceConfig, Dns, Endpoint};
+use test_support::{Events, MS, SECOND, runtime};
 use tokio::time::{Instant, sleep};
 
 use crate::fixtures::{
     Act, Fleet, Pool, Replica, WORKS, boxed, ejected, get, in_turn, paced, stack,
 };
-use crate::support::{Events, MS, SECOND, runtime};
 
 #[derive(Clone, Debug)]
 enum Lookup {

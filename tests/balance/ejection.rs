@@ -6,13 +6,13 @@ use http::Request;
 use mainstay::Deadline;
 use mainstay::balance::{BalanceConfig, BalanceHandle};
 use mainstay::timeout::TimeoutLayer;
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep, timeout};
 use tower::Layer;
 
 use crate::fixtures::{
     Act, Client, Fleet, WORKS, boxed, ejected, failed, get, in_turn, paced, stack,
 };
-use crate::support::{MS, SECOND};
 
 /// Two endpoints. All calls prefer endpoint 1.
 struct Pair {

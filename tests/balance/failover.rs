@@ -9,13 +9,13 @@ use mainstay::grpc::IdempotentMethods;
 use mainstay::http::ReqwestService;
 use mainstay::stack::Stack;
 use mainstay::{Error, Outcome};
+use test_support::{Events, SECOND};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tonic::body::Body;
 use tower::{BoxError, ServiceExt, service_fn};
 
 use crate::fixtures::{Act, Client, Fleet, Pool, WORKS, boxed, ejected, get, in_turn, stack};
-use crate::support::{Events, SECOND};
 
 fn listing(pool: Pool) -> Pool {
     let config = BalanceConfig::default().failover_on([402, 503]);

@@ -11,11 +11,10 @@ use mainstay::http::ByStatus;
 use mainstay::retry::RetryConfig;
 use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
+use test_support::{MS, SECOND};
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Service, ServiceExt, service_fn};
-
-use crate::support::{MS, SECOND};
 
 /// The body of a request is its key, and the body of a response is the number of its endpoint.
 pub(crate) type Replica = BoxCloneSyncService<Request<String>, Response<usize>, io::Error>;

@@ -14,13 +14,13 @@ use mainstay::Rng;
 use mainstay::balance::{Balance, BalanceConfig, Endpoint, EndpointName};
 use mainstay::http::ByStatus;
 use mainstay::stack::Stack;
+use test_support::{MS, SECOND, runtime, seeds, short_or};
 use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt, service_fn};
 
 use crate::fixtures::{Act, is_degraded, respond};
 use crate::scenario::SplitMix;
-use crate::support::{MS, SECOND, runtime, seeds, short_or};
 
 type Tokens = StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>;
 type Replica = BoxCloneSyncService<Request<String>, Response<Tokens>, io::Error>;

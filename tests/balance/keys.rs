@@ -5,13 +5,13 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use http::Request;
 use mainstay::balance::{Balance, BalanceConfig, Endpoint};
+use test_support::{MS, SECOND, few_of};
 use tokio::time::sleep;
 use tower::{ServiceExt, service_fn};
 
 use crate::fixtures::{
     Act, Client, Fleet, Pool, WORKS, boxed, failed, get, in_flight, in_turn, paced, pool, stack,
 };
-use crate::support::{MS, SECOND, few_of};
 
 fn key(request: &Request<String>) -> Option<String> {
     Some(request.body().clone()).filter(|key| !key.is_empty())

@@ -7,6 +7,7 @@ use std::{error, fmt};
 use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use mainstay::stack::Stack;
 use mainstay::{Attempt, Error, Failure, Outcome, Rng, classify};
+use test_support::{MS, SECOND, runtime, seeds, short_or};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until};
 use tower::balance::p2c;
@@ -17,7 +18,6 @@ use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt, service_fn};
 
 use crate::scenario::{Fault, Scenario, SplitMix};
-use crate::support::{MS, SECOND, runtime, seeds, short_or};
 
 /// A request is the seed of its call, so that it takes equally long with each balancer.
 type Transport = BoxCloneSyncService<u64, (), BoxError>;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use mainstay::ConfigError;
 use mainstay::balance::{Balance, BalanceConfig, Endpoint};
+use test_support::{MS, NS, SECOND};
 use tokio::time::sleep;
 
 use crate::fixtures::{Act, Fleet, WORKS, boxed, ejected, get, in_flight, in_turn, paced, pool};
-use crate::support::{MS, NS, SECOND};
 
 fn built(endpoints: Vec<Endpoint<()>>, config: BalanceConfig) -> Result<(), ConfigError> {
     Balance::new("stock", endpoints, config).map(drop)

@@ -17,7 +17,5 @@ mod lists;
 mod operation;
 mod rollouts;
 mod scenario;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod tiers;
 mod uncertain_health;

@@ -9,11 +9,11 @@ use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::json;
+use test_support::{Events, SECOND};
 use tokio::time::sleep;
 use tower::{BoxError, ServiceExt};
 
 use crate::fixtures::{Act, Fleet, WORKS, boxed, in_turn, paced, pool};
-use crate::support::{Events, SECOND};
 
 #[tokio::test(start_paused = true)]
 async fn weights_change_with_the_settings_file() -> Result<(), BoxError> {

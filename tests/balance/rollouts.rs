@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use http::{Request, Response};
 use mainstay::balance::{Balance, BalanceConfig, Dns, Endpoint};
+use test_support::{MS, Manner, SECOND};
 use tokio::time::{Instant, sleep, sleep_until};
 use tower::service_fn;
 
 use crate::fixtures::{Act, Client, Fleet, Replica, WORKS, failed, paced, stack};
-use crate::support::{MS, Manner, SECOND};
 
 const OLD_PORT: u16 = 1;
 const NEW_PORT: u16 = 2;

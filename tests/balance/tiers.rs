@@ -10,13 +10,13 @@ use mainstay::budget::Unlimited;
 use mainstay::deadline::{Deadline, DeadlineClientConfig};
 use mainstay::quota::QuotaLayer;
 use mainstay::stack::Stack;
+use test_support::SECOND;
 use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt};
 
 use crate::fixtures::{
     Act, Client, Fleet, Pool, Replica, WORKS, boxed, ejected, failed, get, in_turn, paced, stack,
 };
-use crate::support::SECOND;
 
 fn served_by_second(results: &[Option<usize>], first: usize) -> usize {
     results.iter().flatten().filter(|it| **it >= first).count()

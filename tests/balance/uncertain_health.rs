@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use http::{Request, Response};
 use mainstay::balance::{ActiveCheck, Endpoint};
+use test_support::{Events, MS, SECOND, few_of};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tower::service_fn;
@@ -15,7 +16,6 @@ use crate::fixtures::{
     Act, Client, Fleet, Replica, WORKS, boxed, ejected, failed, get, in_turn, paced, pool, respond,
     stack,
 };
-use crate::support::{Events, MS, SECOND, few_of};
 
 async fn burst(client: &Client, calls: u32) -> Vec<Option<usize>> {
     join_all((0..calls).map(|key| get(client, key))).await

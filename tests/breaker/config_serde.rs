@@ -3,9 +3,9 @@
 use std::num::NonZeroU32;
 
 use mainstay::breaker::{Cancelled, OnPushback, Window};
+use test_support::{MS, SECOND};
 
 use super::*;
-use crate::support::{MS, SECOND};
 
 #[test]
 fn config_round_trips_through_json() {

@@ -4,10 +4,10 @@ use futures::FutureExt;
 use mainstay::Deadline;
 use mainstay::breaker::{Cancelled, State};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
+use test_support::{MS, SECOND};
 use tower::limit::ConcurrencyLimit;
 
 use super::*;
-use crate::support::{MS, SECOND};
 
 async fn too_late(service: &Guarded) -> Rejection {
     let late = Deadline::within(Duration::ZERO).scope(call(service, Act::answer()));

@@ -7,10 +7,10 @@ use mainstay::breaker::{BreakerConfig, BreakerLayer, OnPushback, Rule, State};
 use mainstay::stack::{FunctionStack, Stack};
 use mainstay::test_util::Act;
 use mainstay::{Failure, Outcome, Pushback, Ratio, StackError as _};
+use test_support::SECOND;
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer as _, ServiceExt as _};
 
-use crate::support::SECOND;
 use crate::{Upstream, advance, begin, breaker, call, calls, rejected};
 
 const OPEN: Duration = Duration::from_millis(250);

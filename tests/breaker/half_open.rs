@@ -1,9 +1,9 @@
 //! Half-open circuits: probes that succeed, fail, hang, are dropped or end late.
 
 use mainstay::breaker::{Cause, State};
+use test_support::{MS, SECOND};
 
 use super::*;
-use crate::support::{MS, SECOND};
 
 /// Opens the circuit and lets the open duration pass.
 async fn due(service: &Guarded) {

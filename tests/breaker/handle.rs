@@ -3,9 +3,9 @@
 use std::num::NonZeroU32;
 
 use mainstay::breaker::{Cancelled, Cause, State, Window};
+use test_support::SECOND;
 
 use super::*;
-use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]
 async fn reset_while_closed_clears_the_window() {

@@ -1,11 +1,11 @@
 //! A layer from `new` ignores the statuses of HTTP, so it logs a warning, once in a process.
 
 use mainstay::retry::RetryLayer;
+use test_support::{Events, passes_in_own_process};
 use tower::service_fn;
 use tracing::Level;
 
 use super::*;
-use crate::support::{Events, passes_in_own_process};
 
 async fn assert_warns_once<Res>(name: &str, result: fn() -> Result<Res, BoxError>) {
     if passes_in_own_process(&format!("http_warning::{name}")) {

@@ -2,11 +2,11 @@
 
 use std::num::NonZeroU32;
 
+use test_support::{Events, MS};
 use tokio::time::sleep;
 use tracing::Level;
 
 use super::*;
-use crate::support::{Events, MS};
 
 /// Returns the events above level debug, as `message: detail`.
 fn shown(events: &Events) -> Vec<String> {

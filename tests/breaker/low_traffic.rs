@@ -6,10 +6,10 @@ use futures::future::join_all;
 use mainstay::Deadline;
 use mainstay::breaker::{Cancelled, Rule, State, Window};
 use mainstay::timeout::TimeoutLayer;
+use test_support::MS;
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::support::MS;
 
 fn consecutive(failures: u32) -> BreakerConfig {
     BreakerConfig::default().consecutive_failures(NonZeroU32::new(failures))

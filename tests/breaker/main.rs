@@ -16,8 +16,6 @@ mod ramp;
 mod readiness;
 mod second_outage;
 mod settle;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod telemetry;
 mod textbook;
 mod unfinished_calls;
@@ -29,9 +27,8 @@ use futures::future::BoxFuture;
 use mainstay::breaker::{Breaker, BreakerConfig, BreakerHandle, BreakerLayer, OnPushback};
 use mainstay::test_util::{Act, Probe};
 use mainstay::{Executed, Kind, Ratio, Rejection, StackError};
+use test_support::SECOND;
 use tower::{BoxError, Layer, Service, ServiceExt};
-
-use crate::support::SECOND;
 
 /// A service that runs the `Act` in each request.
 #[derive(Clone, Copy, Debug, Default)]

@@ -5,10 +5,10 @@ use std::task::{Context, Wake, Waker};
 
 use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
 use mainstay::test_util::CountingWaker;
+use test_support::{MS, SECOND};
 use tokio::time::Instant;
 
 use super::*;
-use crate::support::{MS, SECOND};
 
 fn balanced(config: BreakerConfig) -> (Guarded, BreakerHandle) {
     let layer = BreakerLayer::new("upstream", config).unwrap();

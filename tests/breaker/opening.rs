@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use mainstay::breaker::{BreakerLayer, Cause, OnPushback, State, Window};
 use mainstay::{Failure, Outcome, Pushback, Ratio, Rng, StackError};
+use test_support::{MS, SECOND};
 use tower::{BoxError, Layer, ServiceExt};
 
 use super::*;
-use crate::support::{MS, SECOND};
 
 #[tokio::test(start_paused = true)]
 async fn opens_at_min_calls_and_failure_ratio() {

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
 use mainstay::{Ratio, Rng};
+use test_support::{MS, Manner, SECOND};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
-
-use crate::support::{MS, Manner, SECOND};
 
 const SLOW: Duration = Duration::from_secs(1);
 const RAMP: Duration = Duration::from_secs(120);

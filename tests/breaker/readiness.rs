@@ -6,10 +6,10 @@ use std::task::{Context, Poll};
 
 use futures::FutureExt as _;
 use mainstay::breaker::{BreakerLayer, State};
+use test_support::SECOND;
 use tower::limit::ConcurrencyLimit;
 
 use super::*;
-use crate::support::SECOND;
 
 /// A service that is never ready and counts the polls.
 #[derive(Clone, Debug, Default)]

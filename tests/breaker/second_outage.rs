@@ -4,10 +4,10 @@ use axum::extract::Path;
 use axum::{Router, body::Body, routing::get};
 use http::{Request, StatusCode};
 use mainstay::breaker::State;
+use test_support::MS;
 use tokio::time::sleep;
 
 use super::*;
-use crate::support::MS;
 
 /// An axum route behind the default breaker. It responds with the status in the request's path.
 struct Route {

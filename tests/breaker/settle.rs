@@ -7,10 +7,10 @@ use mainstay::breaker::{
     BreakerConfig, BreakerHandle, BreakerLayer, Cancelled, Settle, State, Unsettled,
 };
 use mainstay::{Failure, Outcome, Pushback};
+use test_support::SECOND;
 use tower::{BoxError, Layer, Service, ServiceExt};
 
 use super::{Act, Upstream, advance, config};
-use crate::support::SECOND;
 
 /// Does not record a success, and returns its `Unsettled` with the response.
 #[derive(Clone, Copy)]

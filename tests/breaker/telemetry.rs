@@ -6,9 +6,9 @@ use std::panic::AssertUnwindSafe;
 use futures::FutureExt as _;
 use mainstay::breaker::{BreakerLayer, State};
 use mainstay::{Failure, Name, Outcome};
+use test_support::{Events, Metrics, SECOND};
 
 use super::*;
-use crate::support::{Events, Metrics, SECOND};
 
 /// The metrics of the breaker `upstream`.
 struct Recorded(Metrics);

@@ -6,12 +6,12 @@ use std::num::NonZeroU32;
 use futures::FutureExt as _;
 use mainstay::breaker::{Rule, State, Window};
 use mainstay::{Failure, Outcome, Pushback, Rng};
+use test_support::{MS, rounds, runtime, seeds, short_or};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tower::service_fn;
 
 use super::*;
-use crate::support::{MS, rounds, runtime, seeds, short_or};
 
 /// All times of the model are in milliseconds.
 const LEASE: u64 = 30_000;

@@ -4,9 +4,9 @@ use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt as _;
 use mainstay::breaker::{Cancelled, State};
+use test_support::{MS, SECOND};
 
 use super::*;
-use crate::support::{MS, SECOND};
 
 /// Cancels a call after `age`.
 async fn cancel(service: &Guarded, age: Duration) {

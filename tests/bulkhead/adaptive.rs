@@ -7,11 +7,10 @@ use mainstay::Rng;
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::http::{ByStatus, UntilBodyEnd};
 use mainstay::timeout::TimeoutLayer;
+use test_support::{MS, Metrics, SECOND, seeds, short_or};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
-
-use crate::support::{MS, Metrics, SECOND, seeds, short_or};
 
 fn config() -> BulkheadConfig {
     BulkheadConfig::from(100).adaptive(true)

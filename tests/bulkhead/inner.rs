@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use mainstay::bulkhead::{Bulkhead, BulkheadConfig, BulkheadHandle, BulkheadLayer};
 use mainstay::{Deadline, Executed, Kind, StackError};
+use test_support::{SECOND, size_limit};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, advance};
 use tower::buffer::Buffer;
@@ -15,7 +16,6 @@ use tower::limit::ConcurrencyLimit;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
 
 use crate::fixtures::config;
-use crate::support::{SECOND, size_limit};
 
 fn over<S>(config: BulkheadConfig, inner: S) -> (Bulkhead<S>, BulkheadHandle) {
     let layer = BulkheadLayer::new("inner", config).unwrap();

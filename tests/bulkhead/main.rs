@@ -9,6 +9,4 @@ mod queue;
 mod schedules;
 mod settings;
 mod shedding;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod telemetry;

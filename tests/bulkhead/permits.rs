@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use mainstay::Kind;
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
+use test_support::SECOND;
 use tokio::time::advance;
 use tower::Layer as _;
 
@@ -14,7 +15,6 @@ use crate::fixtures::{
     PANICS_IN_CALL, PANICS_IN_FUTURE, TestBulkhead, TestResult, TestService, WithPermit, config,
     is_pending, poll, rejection,
 };
-use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]
 async fn dropped_waiting_call_leaves_the_queue() {

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use mainstay::bulkhead::{BulkheadLayer, Order};
 use mainstay::{Deadline, Executed, Kind, Ratio, StackError};
+use test_support::SECOND;
 use tokio::time::{Instant, advance};
 
 use crate::fixtures::{TestBulkhead, config, is_pending, poll, rejection};
-use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]
 async fn call_above_the_limit_is_rejected_immediately() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer, Order, Permit};
 use mainstay::{Deadline, Kind, Ratio, Rng, StackError};
+use test_support::{seeds, short_or};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, advance};
 use tower::BoxError;
@@ -15,7 +16,6 @@ use tower::BoxError;
 use crate::fixtures::{
     PANICS_IN_CALL, PANICS_IN_FUTURE, Response, TestBulkhead, TestResult, WithPermit, poll,
 };
-use crate::support::{seeds, short_or};
 
 const SCHEDULES: u64 = 10_000;
 const STEPS: u32 = 50;

@@ -4,10 +4,10 @@ use std::task::Poll;
 
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::{Executed, Kind, Priority};
+use test_support::{MS, SECOND};
 use tokio::time::advance;
 
 use crate::fixtures::{Response, TestBulkhead, config, is_pending, poll, rejection};
-use crate::support::{MS, SECOND};
 
 const LEVELS: [Priority; 4] = [
     Priority::Background,

@@ -7,12 +7,12 @@ use std::sync::atomic::Ordering;
 use mainstay::bulkhead::BulkheadLayer;
 use mainstay::stack::{PerKeyLayer, Stack};
 use mainstay::{Deadline, Name};
+use test_support::{Metrics, SECOND};
 use tokio::time::{Instant, advance};
 use tower::{Layer, Service};
 
 use crate::fixtures::{PANICS_IN_CALL, PANICS_IN_FUTURE, TestBulkhead, config, is_pending, poll};
 use crate::inner::strict;
-use crate::support::{Metrics, SECOND};
 
 /// A test bulkhead, and the metrics that it has recorded.
 struct Recorded {

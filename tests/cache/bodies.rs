@@ -6,11 +6,11 @@ use futures::future::join_all;
 use futures::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
 use mainstay::cache::CacheStatus::{Hit, Miss, Stale};
+use test_support::{Body, Broken, MS, SECOND, data, frames, full, trailers};
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt;
 
 use crate::fixtures::{HOUR, MINUTE};
-use crate::support::{Body, Broken, MS, SECOND, data, frames, full, trailers};
 use crate::web::{FRESH, Web, config, http, request, response};
 
 fn stalled() -> Body {

@@ -11,12 +11,12 @@ use mainstay::cache::CacheStatus;
 use mainstay::stack::{BuildWith, HttpStack, PerKeyLayer, SendWith, Stack};
 use reqwest::{Client, Request, Response};
 use reqwest_middleware::{ClientBuilder, Next};
+use test_support::MS;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 
 use crate::fixtures::HOUR;
-use crate::support::MS;
 use crate::web::{HttpCache, config, headers, http};
 
 /// Responds with the number of the request and its key. Each response needs a permit.

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use futures::future::join_all;
 use mainstay::Rng;
+use test_support::{SECOND, full, rounds, runtime, seeds, short_or};
 use tokio::time::sleep;
 
-use crate::support::{SECOND, full, rounds, runtime, seeds, short_or};
 use crate::web::{FRESH, Web, config, http, response};
 
 /// A page that changes. The service counts the bodies that it sends.

@@ -7,11 +7,11 @@ use futures::future::join_all;
 use mainstay::cache::CacheLayer;
 use mainstay::fallback::{self, FallbackLayer};
 use mainstay::{Deadline, Degraded, Kind, Outcome, Priority};
+use test_support::{MS, SECOND, rejection};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer, ServiceExt};
 
 use crate::fixtures::{Act, Bench, HOUR, MINUTE, Origin, config, layer};
-use crate::support::{MS, SECOND, rejection};
 
 #[tokio::test(start_paused = true)]
 async fn ten_thousand_misses_make_one_fetch_and_wake_at_once() {

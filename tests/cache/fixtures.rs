@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use mainstay::cache::{ByKey, CacheConfig, CacheLayer};
 use mainstay::{Deadline, Executed, Kind, Priority, Rejection};
+use test_support::MS;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
-
-use crate::support::MS;
 
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 pub(crate) const HOUR: Duration = Duration::from_secs(3600);

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mainstay::{Deadline, Priority, Rng};
+use test_support::{MS, SECOND, few_of, rounds, short_or};
 use tokio::time::{Instant, sleep};
 
 use crate::fixtures::{Act, Bench, HOUR, MINUTE, config, layer};
-use crate::support::{MS, SECOND, few_of, rounds, short_or};
 
 #[tokio::test(start_paused = true)]
 async fn result_is_fresh_until_its_ttl() {

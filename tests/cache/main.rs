@@ -16,7 +16,5 @@ mod reasons;
 mod redirects;
 mod rfc;
 mod site;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod users;
 mod web;

@@ -7,11 +7,11 @@ use http::Request;
 use mainstay::cache::CacheLayer;
 use mainstay::cache::CacheStatus::Stale;
 use reqwest::ResponseBuilderExt;
+use test_support::{SECOND, few_of, full, is_exact, runtime};
 use tokio::time::sleep;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
 use crate::fixtures::{self, HOUR, MINUTE};
-use crate::support::{SECOND, few_of, full, is_exact, runtime};
 use crate::web::{FRESH, Web, config, headers, http, request, response};
 
 #[derive(Clone, Copy, Debug)]

@@ -7,11 +7,11 @@ use http::Request;
 use mainstay::breaker::BreakerConfig;
 use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
+use test_support::Metrics;
 use tokio::time::sleep;
 use tower::{BoxError, ServiceExt};
 
 use crate::fixtures::{Act, Bench, HOUR, MINUTE, Origin, config, layer};
-use crate::support::Metrics;
 
 #[tokio::test(start_paused = true)]
 async fn stack_responds_from_its_cache_as_the_file_sets_it() -> Result<(), BoxError> {

@@ -18,6 +18,7 @@ use mainstay::Rng;
 use mainstay::stack::{BuildWith, HttpStack, SendWith, Stack};
 use reqwest::{Client, RequestBuilder, Response};
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Next};
+use test_support::{MS, rounds, seeds, short_or};
 use tokio::net::TcpListener;
 use tower::ServiceExt;
 use tower::util::MapRequestLayer;
@@ -26,7 +27,6 @@ use crate::clients::{scoped, stack_with};
 use crate::fixtures::HOUR;
 use crate::random_users::pick;
 use crate::site::{Page, TOO_LONG, site};
-use crate::support::{MS, rounds, seeds, short_or};
 use crate::web::{HttpCache, config, headers, http};
 
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -10,9 +10,9 @@ use futures::future::join_all;
 use http::HeaderMap;
 use mainstay::Rng;
 use mainstay::cache::CacheStatus;
+use test_support::{MS, SECOND, full, rounds, runtime, seeds, short_or};
 use tokio::time::{Instant, sleep};
 
-use crate::support::{MS, SECOND, full, rounds, runtime, seeds, short_or};
 use crate::web::{Reply, Web, config, headers, http, response};
 
 const TTL: u32 = 2;

@@ -4,10 +4,10 @@ use http::HeaderValue;
 use mainstay::cache::CacheStatus::{Hit, Miss};
 use mainstay::context::Baggage;
 use mainstay::stack::SendWith;
+use test_support::Events;
 
 use crate::clients::{Server, client, stack_with};
 use crate::fixtures::{self, Bench, HOUR};
-use crate::support::Events;
 use crate::web::{FRESH, Web, config, http, request};
 
 #[tokio::test(start_paused = true)]

@@ -12,12 +12,12 @@ use mainstay::error;
 use mainstay::http::ReqwestService;
 use mainstay::stack::{BuildWith, SendWith};
 use reqwest_middleware::ClientBuilder;
+use test_support::Events;
 use tokio::net::TcpListener;
 use tower::{Layer, ServiceExt};
 
 use crate::clients::{client, scoped, stack_with};
 use crate::fixtures::HOUR;
-use crate::support::Events;
 use crate::web::{HttpCache, config, headers, http};
 
 #[derive(Clone, Copy, Debug)]

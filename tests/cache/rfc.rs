@@ -3,10 +3,10 @@
 use futures::future::join_all;
 use mainstay::Deadline;
 use mainstay::cache::CacheStatus::{Bypass, Hit, Miss, Shared, Stale};
+use test_support::{MS, SECOND};
 use tokio::time::sleep;
 
 use crate::fixtures::{HOUR, MINUTE};
-use crate::support::{MS, SECOND};
 use crate::web::{FRESH, Web, config, http, request};
 
 const NOON: &str = "Tue, 15 Nov 1994 12:00:00 GMT";

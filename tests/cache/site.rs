@@ -12,11 +12,11 @@ use axum::routing::{get, post};
 use futures::stream;
 use http::{HeaderMap, StatusCode};
 use mainstay::Rng;
+use test_support::MS;
 use tower_http::compression::CompressionLayer;
 use tower_http::cors::{AllowOrigin, CorsLayer};
 
 use crate::random_users::pick;
-use crate::support::MS;
 use crate::web::headers;
 
 /// The bytes of a body that is too long for the cache.

@@ -13,11 +13,11 @@ use mainstay::chaos::{ChaosConfig, ChaosLayer};
 use mainstay::context::Baggage;
 use mainstay::stack::Stack;
 use mainstay::{Deadline, Priority};
+use test_support::{Events, MS, SECOND};
 use tokio::time::Instant;
 use tower::layer::util::Identity;
 use tower::{BoxError, Layer, ServiceExt};
 
-use crate::support::{Events, MS, SECOND};
 use crate::web::{FRESH, HttpCache, Web, config, http, request};
 
 #[derive(Clone)]

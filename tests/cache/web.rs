@@ -7,11 +7,10 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use http_body_util::BodyExt;
 use mainstay::cache::{CacheConfig, CacheLayer, CacheStatus};
 use mainstay::http::{ByUrl, ReadBody, ServerErrors};
+use test_support::{Body, MS, full};
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
-
-use crate::support::{Body, MS, full};
 
 pub(crate) type HttpCache = CacheLayer<ByUrl, ServerErrors>;
 type Boxed<B> = BoxCloneSyncService<Request<String>, Response<B>, BoxError>;

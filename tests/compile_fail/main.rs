@@ -20,10 +20,6 @@ use std::{env, fs};
 
 use crate::rustc::{CompileError, Libraries};
 
-#[path = "support/cargo.rs"]
-mod cargo;
-#[path = "support/compiler.rs"]
-pub mod compiler;
 mod hints;
 mod rustc;
 
@@ -109,7 +105,7 @@ fn generate(program: &Path, errors: &[CompileError], ours: &hints::Ours) -> [(Pa
 #[test]
 fn incorrect_stack_has_helpful_compiler_error() {
     let overwrites = env::var_os("MAINSTAY_OVERWRITE").is_some();
-    let ours = (overwrites || compiler::is_exact()).then(hints::Ours::read);
+    let ours = (overwrites || test_support::is_exact()).then(hints::Ours::read);
     let (libraries, minor_version) = (Libraries::build(), rustc::minor_version());
     let programs = files("rs");
     assert!(!programs.is_empty());

@@ -6,8 +6,7 @@ use std::process::Command;
 use std::{env, fs};
 
 use serde_json::Value;
-
-use crate::cargo;
+use test_support::cargo;
 
 /// The crates that the programs may use.
 const CRATES: [&str; 10] = [

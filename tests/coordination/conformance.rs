@@ -45,7 +45,7 @@ async fn quorum_passes_all_cases() {
 async fn folder_passes_the_cases_without_expiry() {
     use mainstay::coordination::FolderLease;
 
-    use crate::support::passes_in_own_process;
+    use test_support::passes_in_own_process;
 
     if passes_in_own_process("conformance::folder_passes_the_cases_without_expiry") {
         return;

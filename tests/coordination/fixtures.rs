@@ -44,7 +44,7 @@ impl Clock for SkewedClock {
 }
 
 /// Returns the detail of the only `leadership lost` warning.
-pub(crate) fn only_loss(events: &crate::support::Events) -> String {
+pub(crate) fn only_loss(events: &test_support::Events) -> String {
     let warnings = events.warnings_with("leadership lost");
     assert_eq!(warnings.len(), 1, "{:#?}", events.fields());
     warnings[0].split_once("detail=").unwrap().1.to_owned()

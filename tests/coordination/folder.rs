@@ -15,10 +15,10 @@ use mainstay::coordination::{
     AcquireError, FileTokenStore, FolderLease, LeaderElection, LeaseStore, RenewError, Resigned,
     Safety, StoreError, TokenRecord, TokenStore as _,
 };
+use test_support::{Events, SECOND, passes_in_own_process, runtime};
 use tokio::time::{Instant, sleep};
 
 use crate::fixtures::{only_loss, token};
-use crate::support::{Events, SECOND, passes_in_own_process, runtime};
 
 /// A temporary folder that is removed when it is dropped.
 ///

@@ -4,11 +4,11 @@ use std::future::pending;
 use std::sync::Mutex;
 
 use mainstay::coordination::{CampaignError, LeaderElection, Resigned, Term};
+use test_support::{SECOND, passes_in_own_process};
 use tokio::time::{Instant, advance, sleep};
 
 #[cfg(unix)]
 use super::folder::Folder;
-use crate::support::{SECOND, passes_in_own_process};
 
 /// Two candidates for one lock. The folder is removed with the test.
 struct Pair {

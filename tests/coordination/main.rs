@@ -14,5 +14,3 @@ mod local_node;
 mod next_try;
 mod quorum;
 mod slew;
-#[path = "../support/mod.rs"]
-pub mod support;

@@ -10,12 +10,11 @@ use mainstay::coordination::{
     AcceptorId, AcceptorService, ElectionConfig, EphemeralTokenStore, FencingToken, LeaderElection,
     NodeId, QuorumConfig, QuorumLease, Term, Timing, TimingConfig, TokioClock,
 };
+use test_support::{MS, SECOND, runtime, short_or};
 use tokio::runtime::Builder;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
-
-use crate::support::{MS, SECOND, runtime, short_or};
 
 #[derive(Clone, Copy, Debug)]
 enum Ending {
@@ -178,7 +177,7 @@ fn next_try_wins_in_a_process() {
 #[cfg(unix)]
 #[test]
 fn next_try_wins_in_a_folder() {
-    if crate::support::passes_in_own_process("next_try::next_try_wins_in_a_folder") {
+    if test_support::passes_in_own_process("next_try::next_try_wins_in_a_folder") {
         return;
     }
     let folder = crate::folder::Folder::new();

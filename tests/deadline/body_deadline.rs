@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex};
 use mainstay::Deadline;
 use mainstay::deadline::{Cover, DeadlineClientConfig, DeadlineServerConfig, HeadOnly};
 use mainstay::test_util::{Act, Token};
+use test_support::{MS, Message, SECOND};
 use tokio::time::Instant;
 use tower::Layer;
 
 use crate::fixtures::{call, client, millis, recording_probe, server};
-use crate::support::{MS, Message, SECOND};
 
 /// Records the deadline and returns it with the response.
 #[derive(Clone, Debug, Default)]

@@ -10,12 +10,12 @@ use mainstay::deadline::{DeadlineClientConfig, DeadlineServerConfig, Format};
 use mainstay::retry::{Jitter, RetryConfig, RetryLayer};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Deadline, Error, error};
+use test_support::{MS, Message, SECOND};
 use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceBuilder, ServiceExt, service_fn};
 
 use crate::fixtures::{client, millis, server};
-use crate::support::{MS, Message, SECOND};
 
 /// Any failure of a service, as its caller sees it.
 #[derive(Debug)]

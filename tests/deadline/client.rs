@@ -6,10 +6,10 @@ use futures::executor::block_on;
 use mainstay::context::Field;
 use mainstay::deadline::{DeadlineClientConfig, DeadlineClientLayer, Format};
 use mainstay::{Deadline, Executed, Kind};
+use test_support::{MS, Message, NS, SECOND, rejection};
 use tower::Layer;
 
 use crate::fixtures::{call, client, grpc, millis, recording_probe};
-use crate::support::{MS, Message, NS, SECOND, rejection};
 
 /// Returns the next shorter duration.
 fn less(time: Duration) -> Duration {

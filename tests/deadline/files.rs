@@ -7,8 +7,7 @@ use mainstay::deadline::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-
-use crate::support::{MS, SECOND};
+use test_support::{MS, SECOND};
 
 fn round_trip<T: Serialize + DeserializeOwned + Default + PartialEq + std::fmt::Debug>(set: T) {
     let file = serde_json::to_string(&set).unwrap();

@@ -8,9 +8,8 @@ use mainstay::deadline::{
 };
 use mainstay::test_util::{Failed, Probe, Stepper, Token, Watch};
 use mainstay::{Deadline, Error, error};
+use test_support::Message;
 use tower::{Service, ServiceBuilder, ServiceExt};
-
-use crate::support::Message;
 
 /// One call of the innermost service.
 #[derive(Clone, Debug)]

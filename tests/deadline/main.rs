@@ -12,8 +12,6 @@ mod rpc;
 mod server;
 mod shares;
 mod stacks;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod timers;
 mod trust;
 mod web;

@@ -8,10 +8,10 @@ use mainstay::deadline::{
 };
 use mainstay::test_util::Act;
 use mainstay::{Deadline, Name};
+use test_support::{MS, Message, Metrics};
 use tower::Layer;
 
 use crate::fixtures::{call, client, grpc, millis, recording_probe, server};
-use crate::support::{MS, Message, Metrics};
 
 /// Returns the counters that changed, as `name{label} increment`.
 fn changes(metrics: &Metrics) -> Vec<String> {

@@ -8,11 +8,11 @@ use std::time::Duration;
 use mainstay::deadline::{DeadlineClientConfig, DeadlineServerConfig};
 use mainstay::test_util::{Act, Stepper};
 use mainstay::{Deadline, Error, Executed, Kind, Rejection, StackError};
+use test_support::{MS, Message, SECOND, rejection};
 use tokio::time::{Instant, advance};
 use tower::{Layer, Service, ServiceExt, service_fn};
 
 use crate::fixtures::{call, client, grpc, millis, recording_probe, server};
-use crate::support::{MS, Message, SECOND, rejection};
 
 /// tokio's timers have a resolution of one millisecond and never fire early.
 const GRAIN: Duration = MS;

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex};
 
 use mainstay::deadline::{DeadlineClientConfig, DeadlineServerConfig};
 use mainstay::{Error, Priority, error};
+use test_support::Message;
 use tower::{Layer as _, Service, ServiceBuilder};
 
 use crate::fixtures::{call, client, server};
-use crate::support::Message;
 
 const FIELD: &str = "x-request-priority";
 

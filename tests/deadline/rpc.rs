@@ -13,10 +13,9 @@ use mainstay::deadline::{
 };
 use mainstay::grpc::{Code, RespondLayer};
 use mainstay::{Deadline, Error, error};
+use test_support::MS;
 use tokio::time::Instant;
 use tower::{ServiceBuilder, ServiceExt, service_fn};
-
-use crate::support::MS;
 
 /// A stream that sends one message and then stalls.
 fn stalls() -> Response<Body> {

@@ -10,11 +10,11 @@ use mainstay::context::Field;
 use mainstay::deadline::{DeadlineServerConfig, DeadlineServerLayer, Format};
 use mainstay::test_util::Act;
 use mainstay::{Deadline, Error, Executed, Kind};
+use test_support::{MS, Message, SECOND, rejection};
 use tokio::time::Instant;
 use tower::{Layer, service_fn};
 
 use crate::fixtures::{call, grpc, millis, recording_probe, server};
-use crate::support::{MS, Message, SECOND, rejection};
 
 fn plain() -> DeadlineServerConfig {
     DeadlineServerConfig::default()

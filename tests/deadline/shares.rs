@@ -3,11 +3,11 @@
 use mainstay::deadline::{DeadlineServerConfig, Expired};
 use mainstay::test_util::Act;
 use mainstay::{Deadline, Executed, Kind, Ratio};
+use test_support::{Message, SECOND, rejection};
 use tokio::time::{Instant, advance};
 use tower::Layer;
 
 use crate::fixtures::{call, grpc, millis, recording_probe, server};
-use crate::support::{Message, SECOND, rejection};
 
 fn observed() -> DeadlineServerConfig {
     DeadlineServerConfig::default().expired(Expired::Observe)

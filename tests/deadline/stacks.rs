@@ -11,11 +11,11 @@ use mainstay::retry::{Jitter, RetryConfig, RetryLayer};
 use mainstay::test_util::{Act, Stepper};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Deadline, Error, Executed, Kind};
+use test_support::{MS, Message, SECOND, rejection};
 use tokio::time::Instant;
 use tower::{ServiceBuilder, ServiceExt};
 
 use crate::fixtures::{call, client, millis, recording_probe, server};
-use crate::support::{MS, Message, SECOND, rejection};
 
 fn retry(base: Duration) -> RetryLayer {
     let config = RetryConfig::default().base_delay(base).jitter(Jitter::None);

@@ -10,11 +10,11 @@ use mainstay::deadline::DeadlineServerConfig;
 use mainstay::test_util::{Failed, Stepper};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Error, Kind};
+use test_support::{MS, Message, rejection};
 use tokio::time::{Instant, sleep};
 use tower::{Layer, Service, service_fn};
 
 use crate::fixtures::{millis, server};
-use crate::support::{MS, Message, rejection};
 
 type Call<T = ()> = BoxFuture<'static, Result<T, Error<Failed>>>;
 

@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex};
 
 use mainstay::Deadline;
 use mainstay::deadline::{DeadlineServerConfig, Format};
+use test_support::{MS, Message};
 use tower::Layer;
 
 use crate::fixtures::{call, grpc, millis, recording_probe, server};
-use crate::support::{MS, Message};
 
 const ENVOY: &str = "x-envoy-expected-rq-timeout-ms";
 

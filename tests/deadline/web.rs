@@ -16,10 +16,9 @@ use mainstay::deadline::{
 };
 use mainstay::http::{CoverBody, RespondLayer};
 use mainstay::{Deadline, Error, Kind, Rejection, error};
+use test_support::MS;
 use tokio::time::Instant;
 use tower::{ServiceBuilder, ServiceExt, service_fn};
-
-use crate::support::MS;
 
 const LEFT: &str = "x-request-timeout-ms";
 

@@ -12,11 +12,11 @@ use mainstay::retry::{Jitter, RetryConfig};
 use mainstay::stack::Stack;
 use mainstay::switch::Switch;
 use mainstay::{Degraded, Ratio, error};
+use test_support::SECOND;
 use tokio::time::sleep;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{Act, Client, Script, boxed, get, request, spare, with};
-use crate::support::SECOND;
 
 async fn body(client: &Client) -> String {
     client.clone().oneshot(get()).await.unwrap().into_body()

@@ -10,12 +10,12 @@ use http::{Request, Response};
 use mainstay::chaos::{ChaosConfig, ChaosLayer};
 use mainstay::stack::{PerKeyLayer, Stack};
 use mainstay::{Executed, Kind, Ratio, StackError as _, error};
+use test_support::{MS, SECOND, rejection};
 use tokio::time::{Instant, sleep, timeout};
 use tower::limit::ConcurrencyLimitLayer;
 use tower::{BoxError, Layer as _, Service as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{Act, Client, Script, Shop, get, kind, request};
-use crate::support::{MS, SECOND, rejection};
 
 pub(crate) fn layer(config: ChaosConfig) -> ChaosLayer<fn() -> Response<String>> {
     let busy = || Response::builder().status(503).body(String::new()).unwrap();

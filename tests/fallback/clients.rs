@@ -15,13 +15,13 @@ use mainstay::http::{ReplayBody, ReplayBodyLayer, ReqwestService};
 use mainstay::stack::{Outage as _, SendWith as _, Stack};
 use mainstay::switch::Switch;
 use mainstay::{Degraded, Executed, Kind, Ratio, error};
+use test_support::refusing_address;
+use test_support::tonic_fixtures::{Kit, KitClient, one};
 use tokio::net::TcpListener;
 use tonic::{Code, Status};
 use tower::{BoxError, Layer as _, ServiceExt as _};
 
 use crate::fixtures::{kind, spare, text};
-use crate::support::refusing_address;
-use crate::tonic_fixtures::{Kit, KitClient, one};
 
 /// Starts a server that returns the body of each request. At `/down` the status is 500.
 async fn echo() -> SocketAddr {

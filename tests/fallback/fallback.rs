@@ -10,13 +10,13 @@ use mainstay::fallback::{self, FallbackConfig, FallbackLayer};
 use mainstay::http::FallbackBody;
 use mainstay::stack::{Part, Stack};
 use mainstay::{Deadline, Degraded, Error, Executed, Failure, Kind, Outcome, error};
+use test_support::SECOND;
 use tokio::time::{Instant, timeout};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{
     Act, Script, Shop, Unready, boxed, get, kind, rejected, request, spare, with,
 };
-use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]
 async fn every_kind_of_outage_gets_the_fallback() {

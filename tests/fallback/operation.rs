@@ -10,11 +10,11 @@ use mainstay::status::Health;
 use mainstay::{Kind, Ratio};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::Value;
+use test_support::{Events, SECOND};
 use tokio::time::sleep;
 use tower::{BoxError, ServiceExt as _};
 
 use crate::fixtures::{Act, Shop, get, kind, request, text};
-use crate::support::{Events, SECOND};
 
 struct File(PathBuf);
 

@@ -5,11 +5,11 @@ use std::error::Error as _;
 use mainstay::fallback::{self, FallbackLayer};
 use mainstay::stack::Outage as _;
 use mainstay::{Deadline, Executed, Kind, StackError as _, error};
+use test_support::{SECOND, rejection};
 use tokio::time::{Instant, timeout};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{Act, Client, Script, Unready, boxed, get, rejected, request};
-use crate::support::{SECOND, rejection};
 
 fn client(first: Act, second: &Script) -> Client {
     let layer = FallbackLayer::http("shop", fallback::service(second.clone()));

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use mainstay::switch::{Switch, SwitchConfig};
 use mainstay::{Executed, Kind, Ratio};
+use test_support::{MS, rejection};
 use tokio::time::sleep;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{Act, Shop, Unready, get, kind, request, with};
-use crate::support::{MS, rejection};
 
 fn percent(percent: u8) -> Ratio {
     Ratio::percent(percent).unwrap()

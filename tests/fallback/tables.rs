@@ -7,11 +7,10 @@ use mainstay::stack::{PerKeyLayer, Registry, Stack, StackHandle};
 use mainstay::switch::{Switch, SwitchConfig};
 use mainstay::{ConfigError, Ratio};
 use serde_json::{Value, json};
+use test_support::{Events, SECOND};
 use tokio::time::sleep;
 use tower::util::BoxCloneService;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
-
-use crate::support::{Events, SECOND};
 
 fn stack(name: &'static str, switch: &Switch, registry: &Registry) -> StackHandle {
     let stack = Stack::plain_client(name).switch(switch.layer());

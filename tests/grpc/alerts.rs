@@ -11,11 +11,11 @@ use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, Me
 use mainstay::quota::QuotaLayer;
 use mainstay::rate::{Rate, RateLayer};
 use mainstay::stack::Stack;
+use test_support::{Metrics, SECOND};
 use tokio::time::timeout;
 use tower::{Service, ServiceExt as _, service_fn};
 
 use crate::fixtures::{reply, status};
-use crate::support::{Metrics, SECOND};
 
 /// Responds as the path says, with an HTTP status and a gRPC status.
 async fn handle<B>(request: Request<B>) -> Result<Response<Body>, Infallible> {

@@ -3,10 +3,10 @@
 use http::Response;
 use http_body_util::BodyExt;
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
+use test_support::{Body, Broken, Item};
 use tower::{Layer, ServiceExt};
 
 use super::fixtures::{Upstream, message, reply, request, status, streaming};
-use crate::support::{Body, Broken, Item};
 
 /// Returns the number of permits in use: after the response headers, after each frame, and after
 /// the body was dropped.

@@ -8,10 +8,9 @@ use bytes::Bytes;
 use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::grpc::IdempotentMethods;
 use mainstay::stack::Stack;
+use test_support::tonic_fixtures::{Kit, KitClient, one};
 use tonic::{Code, Status};
 use tower::{ServiceExt as _, service_fn};
-
-use super::tonic_fixtures::{Kit, KitClient, one};
 
 const GET: &str = "/kit.Kit/Get";
 /// More than the default breaker's minimum calls.

@@ -3,14 +3,13 @@
 use futures::{StreamExt as _, stream};
 use mainstay::grpc::IdempotentMethods;
 use mainstay::stack::{Stack, TonicChannel};
+use test_support::connection::connection;
+use test_support::tonic_fixtures::BytesCodec;
 use tonic::client::Grpc;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 use tower::BoxError;
 use tower::util::MapErr;
-
-use super::connection::connection;
-use super::tonic_fixtures::BytesCodec;
 
 const WATCH: &str = "/kit.Kit/Watch";
 

@@ -10,12 +10,11 @@ use http_body_util::{BodyExt as _, StreamBody};
 use mainstay::Executed;
 use mainstay::grpc::IdempotentMethods;
 use mainstay::stack::{Outage as _, Stack, TonicChannel};
+use test_support::headers;
+use test_support::tonic_fixtures::KitClient;
 use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::{ServiceExt as _, service_fn};
-
-use super::tonic_fixtures::KitClient;
-use crate::support::headers;
 
 const MESSAGE: &str = "\0\0\0\0\x02hi";
 

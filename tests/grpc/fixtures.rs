@@ -7,9 +7,8 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::{Request, Response};
 use mainstay::Error;
+use test_support::{Body, Broken, Item, data, frames, headers, trailers};
 use tower::Service;
-
-use crate::support::{Body, Broken, Item, data, frames, headers, trailers};
 
 /// Creates a response that has only headers.
 pub(crate) fn trailers_only(fields: &[(&'static str, &str)]) -> Response<Body> {

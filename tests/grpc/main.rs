@@ -3,8 +3,6 @@
 mod alerts;
 mod bulkhead;
 mod cached_method;
-#[path = "../support/connection.rs"]
-mod connection;
 mod empty_stream;
 mod error_pages;
 mod fixtures;
@@ -19,12 +17,8 @@ mod single_layers;
 mod stalled_channel;
 mod statuses;
 mod streams;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod telemetry_receiver;
 mod time_left;
-#[path = "../tonic_fixtures/mod.rs"]
-mod tonic_fixtures;
 mod tonic_stack;
 mod uploads;
 mod whole_calls;

@@ -9,14 +9,13 @@ use mainstay::breaker::BreakerConfig;
 use mainstay::deadline::DeadlineClientConfig;
 use mainstay::grpc::{self, IdempotentMethods};
 use mainstay::stack::{Stack, TonicChannel};
+use test_support::connection::connection;
+use test_support::tonic_fixtures::{BytesCodec, Kit, one};
+use test_support::{MS, SECOND};
 use tokio::time::sleep;
 use tonic::Request;
 use tonic::client::Grpc;
 use tonic::transport::Server;
-
-use super::connection::connection;
-use super::tonic_fixtures::{BytesCodec, Kit, one};
-use crate::support::{MS, SECOND};
 
 /// Returns a client with a deadline of 500 ms, whose server replies after `latency`.
 fn client(margin: Duration, latency: Duration) -> TonicChannel {

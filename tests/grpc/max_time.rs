@@ -13,16 +13,15 @@ use mainstay::hedge::HedgeConfig;
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::{Registry, Stack, TonicChannel};
 use mainstay::{Deadline, Executed, Kind, Rejection};
+use test_support::connection::connection;
+use test_support::tonic_fixtures::{BytesCodec, Kit, one};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 use tonic::client::Grpc;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Status};
 use tower::util::MapErr;
 use tower::{BoxError, Layer as _};
-
-use super::connection::connection;
-use super::tonic_fixtures::{BytesCodec, Kit, one};
-use crate::support::{MS, SECOND};
 
 const READ: &str = "/kit.Kit/Read";
 const WRITE: &str = "/kit.Kit/Write";

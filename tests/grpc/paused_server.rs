@@ -8,14 +8,13 @@ use futures::{StreamExt as _, stream};
 use mainstay::grpc::{self, IdempotentMethods};
 use mainstay::stack::Stack;
 use mainstay::{Kind, Rejection};
+use test_support::connection::connection;
+use test_support::tonic_fixtures::{Kit, KitClient, one};
+use test_support::{MS, SECOND};
 use tokio::io::{copy_bidirectional, duplex};
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Status};
-
-use super::connection::connection;
-use super::tonic_fixtures::{Kit, KitClient, one};
-use crate::support::{MS, SECOND};
 
 const READ: &str = "/kit.Kit/Read";
 const WRITE: &str = "/kit.Kit/Write";

@@ -8,13 +8,12 @@ use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::grpc::{ChannelLayer, StatusLayer};
+use test_support::SECOND;
+use test_support::connection::connection;
 use tokio::time::sleep;
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tower::{Layer as _, ServiceExt as _};
-
-use super::connection::connection;
-use crate::support::SECOND;
 
 /// Starts a server that sends one message, and resets the stream after 10 seconds.
 fn serve(reason: Reason) -> Channel {

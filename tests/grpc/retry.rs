@@ -5,11 +5,11 @@ use http_body_util::BodyExt;
 use mainstay::grpc::IdempotentMethods;
 use mainstay::http::{ReplayBody, ReplayBodyLayer};
 use mainstay::retry::{RetryConfig, RetryHandle, RetryLayer, Stop};
+use test_support::{Body, Broken, SECOND};
 use tokio::time::Instant;
 use tower::{Layer, ServiceExt};
 
 use super::fixtures::{Upstream, reply, request, status, streaming, trailers_only};
-use crate::support::{Body, Broken, SECOND};
 
 const COUNT: &str = "/shop.Stock/Count";
 const TAKE: &str = "/shop.Stock/Take";

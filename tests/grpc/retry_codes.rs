@@ -12,13 +12,13 @@ use mainstay::grpc::{ByCode, IdempotentMethods};
 use mainstay::http::RequestContext;
 use mainstay::retry::RetryLayer;
 use mainstay::stack::{Stack, StackBuilder, TonicClient};
+use test_support::tonic_fixtures::KitClient;
+use test_support::{Body, SECOND};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use super::fixtures::{Upstream, reply, request, status, trailers_only};
-use super::tonic_fixtures::KitClient;
-use crate::support::{Body, SECOND};
 
 const GET: &str = "/kit.Kit/Get";
 const SET: &str = "/kit.Kit/Set";

@@ -15,6 +15,9 @@ use mainstay::retry::RetryLayer;
 use mainstay::stack::{Stack, TonicChannel};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Kind, Rejection};
+use test_support::SECOND;
+use test_support::connection::connection;
+use test_support::tonic_fixtures::{Kit, KitClient, one};
 use tonic::body::Body;
 use tonic::service::interceptor::InterceptedService;
 use tonic::service::{InterceptorLayer, LayerExt as _, Routes};
@@ -23,10 +26,6 @@ use tonic::{Code, Request, Status};
 use tower::Layer as _;
 use tower::load_shed::LoadShedLayer;
 use tower::util::{MapRequestLayer, MapResponseLayer};
-
-use super::connection::connection;
-use super::tonic_fixtures::{Kit, KitClient, one};
-use crate::support::SECOND;
 
 const GET: &str = "/kit.Kit/Get";
 const SET: &str = "/kit.Kit/Set";

@@ -14,14 +14,13 @@ use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::Stack;
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Executed, Kind, Rejection};
+use test_support::connection::connection_to;
+use test_support::tonic_fixtures::{Kit, KitClient, many, one};
+use test_support::{SECOND, refusing_address};
 use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Code, Status};
 use tower::{BoxError, Layer, Service, ServiceBuilder};
-
-use super::connection::connection_to;
-use super::tonic_fixtures::{Kit, KitClient, many, one};
-use crate::support::{SECOND, refusing_address};
 
 const GET: &str = "/kit.Kit/Get";
 

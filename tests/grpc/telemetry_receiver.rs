@@ -6,14 +6,13 @@ use mainstay::grpc::{self, RespondLayer};
 use mainstay::rate::RateLayer;
 use mainstay::stack::Stack;
 use mainstay::{Kind, Rate};
+use test_support::connection::connection;
+use test_support::tonic_fixtures::{Kit, KitClient, one};
+use test_support::{MS, SECOND};
 use tokio::time::sleep;
 use tonic::service::LayerExt as _;
 use tonic::transport::Server;
 use tonic::{Code, Status};
-
-use super::connection::connection;
-use super::tonic_fixtures::{Kit, KitClient, one};
-use crate::support::{MS, SECOND};
 
 const EXPORT: &str = "/kit.Kit/Export";
 const OVERLOADS: [Kind; 3] = [Kind::BulkheadFull, Kind::QueueTimeout, Kind::RateLimited];

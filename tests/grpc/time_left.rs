@@ -12,16 +12,15 @@ use mainstay::hedge::{HedgeConfig, HedgeLayer};
 use mainstay::retry::RetryLayer;
 use mainstay::stack::{Part, Stack, TonicChannel};
 use mainstay::{Deadline, Kind, Rejection};
+use test_support::connection::connection;
+use test_support::tonic_fixtures::{BytesCodec, Kit, one};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 use tonic::client::Grpc;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Status};
 use tower::util::MapErr;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
-
-use super::connection::connection;
-use super::tonic_fixtures::{BytesCodec, Kit, one};
-use crate::support::{MS, SECOND};
 
 const READ: &str = "/kit.Kit/Read";
 const LIMIT: Duration = Duration::from_secs(2);

@@ -19,16 +19,15 @@ use mainstay::stack::Stack;
 use mainstay::throttle::ThrottleConfig;
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Ratio, error};
+use test_support::SECOND;
+use test_support::connection::connection;
+use test_support::tonic_fixtures::{Kit, KitClient, answered, many, one, read};
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Status};
 use tower::util::MapRequestLayer;
 use tower::{Service, ServiceBuilder};
-
-use super::connection::connection;
-use super::tonic_fixtures::{Kit, KitClient, answered, many, one, read};
-use crate::support::SECOND;
 
 /// Starts a server without layers.
 fn serve(kit: Kit) -> Channel {

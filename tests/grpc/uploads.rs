@@ -7,15 +7,14 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use mainstay::stack::{Stack, TonicChannel};
 use mainstay::{grpc, retry::RetryLayer, timeout::TimeoutLayer};
+use test_support::connection::connection;
+use test_support::tonic_fixtures::BytesCodec;
+use test_support::{MS, SECOND};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Response, Status, Streaming, body::Body};
 use tower::{Layer as _, ServiceExt as _, service_fn};
-
-use crate::connection::connection;
-use crate::support::{MS, SECOND};
-use crate::tonic_fixtures::BytesCodec;
 
 const END: &str = "end";
 

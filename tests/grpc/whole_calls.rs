@@ -11,6 +11,9 @@ use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, Me
 use mainstay::retry::RetryConfig;
 use mainstay::stack::{Outage, Part, Stack, StackBuilder, TonicChannel, TonicClient};
 use mainstay::{Deadline, Executed};
+use test_support::connection::connection;
+use test_support::tonic_fixtures::{BytesCodec, Kit, KitClient, one};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 use tonic::body::Body;
 use tonic::client::Grpc;
@@ -18,10 +21,6 @@ use tonic::service::LayerExt as _;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Status};
 use tower::util::{MapErr, MapRequestLayer};
-
-use super::connection::connection;
-use super::tonic_fixtures::{BytesCodec, Kit, KitClient, one};
-use crate::support::{MS, SECOND};
 
 const READ: &str = "/kit.Kit/Read";
 const WRITE: &str = "/kit.Kit/Write";

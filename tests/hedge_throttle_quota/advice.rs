@@ -4,9 +4,9 @@ use mainstay::http::{ByStatus, QuotaFields};
 use mainstay::quota::{QuotaReport, ReadQuota};
 use mainstay::stack::Stack;
 use mainstay::{Classify, Failure, Outcome, Pushback};
+use test_support::{MS, SECOND};
 use tower::{BoxError, ServiceExt};
 
-use crate::support::{MS, SECOND};
 use crate::{Peer, Request, get, response, timed};
 
 fn outcome(status: u16, headers: &str) -> Outcome {

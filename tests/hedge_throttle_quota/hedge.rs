@@ -7,10 +7,10 @@ use mainstay::budget::{ConcurrencyBudget, ConcurrencyConfig};
 use mainstay::hedge::{HedgeConfig, HedgeHandle, HedgeLayer};
 use mainstay::test_util::{Act, Probe, Readiness, drop_at_every_poll};
 use mainstay::{Deadline, Failure, Outcome, Ratio, error};
+use test_support::{MS, Metrics, SECOND};
 use tokio::time::sleep;
 use tower::{BoxError, Layer, Service, ServiceExt};
 
-use crate::support::{MS, Metrics, SECOND};
 use crate::{Client, Peer, Response, get, repeat, timed};
 
 /// Returns a client that hedges after 11 ms, and has credit for five hedges.

@@ -10,10 +10,10 @@ use mainstay::hedge::{HedgeConfig, HedgeLayer};
 use mainstay::http::ReplayBody;
 use mainstay::stack::{HttpClient, Part, PerKeyLayer, Stack, StackBuilder, StackHandle};
 use mainstay::{Executed, Kind, Ratio};
+use test_support::{MS, rejection};
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::support::{MS, rejection};
 use crate::{Client, Peer, get, repeat, timed};
 
 /// Adds a hedge to a stack, and sends calls until it hedges after 11 ms.

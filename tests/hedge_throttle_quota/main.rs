@@ -10,19 +10,16 @@ mod quota_fields;
 mod quota_names;
 mod quota_reports;
 mod quota_services;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod throttle;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use test_support::MS;
 use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Service, ServiceExt, service_fn};
-
-use support::MS;
 
 type Request = http::Request<()>;
 type Response = http::Response<()>;

@@ -10,11 +10,11 @@ use mainstay::context::CallContext;
 use mainstay::quota::{Dimension, QuotaConfig, QuotaHandle, QuotaLayer, Rate, Tokens};
 use mainstay::test_util::{Probe, Readiness};
 use mainstay::{Deadline, Executed, Kind, Rng, error};
+use test_support::{MS, Metrics, SECOND, rejection, seeds};
 use tokio::time::{Instant, sleep, timeout};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::support::{MS, Metrics, SECOND, rejection, seeds};
 use crate::{Peer, get};
 
 /// A service that takes 10 ms. A request has its estimated and its used output tokens.

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use mainstay::http::QuotaFields;
 use mainstay::quota::{Allowance, Dimension, QuotaReport, ReadQuota};
+use test_support::{MS, SECOND};
 
 use crate::response;
-use crate::support::{MS, SECOND};
 
 /// Reads a response of the Unix time 1,700,000,000.
 fn read(status: u16, headers: &str) -> QuotaReport {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use mainstay::Rng;
 use mainstay::quota::{QuotaConfig, QuotaHandle, QuotaLayer, Rate};
+use test_support::{MS, SECOND, rejection, seeds, short_or};
 use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::support::{MS, SECOND, rejection, seeds, short_or};
 use crate::{Client, Peer, Request, response, timed};
 
 /// The headers of a limit, from its name, its remaining requests and the seconds until its reset.

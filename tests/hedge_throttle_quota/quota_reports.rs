@@ -7,10 +7,10 @@ use mainstay::quota::{Dimension, QuotaConfig, QuotaHandle, QuotaLayer, Rate};
 use mainstay::rate::RateLayer;
 use mainstay::stack::Stack;
 use mainstay::{Classify, Deadline, Failure, Outcome, Pushback};
+use test_support::{MS, SECOND, few_of, rejection, seeds, short_or};
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt};
 
-use crate::support::{MS, SECOND, few_of, rejection, seeds, short_or};
 use crate::{Client, Peer, Request, account, get, timed};
 
 /// Returns a stack with retries, and with a quota that has no limits in its settings.

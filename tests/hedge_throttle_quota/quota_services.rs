@@ -7,11 +7,11 @@ use futures::StreamExt;
 use futures::future::join_all;
 use mainstay::Rng;
 use mainstay::quota::{QuotaConfig, QuotaLayer, Rate, Tokens};
+use test_support::{MS, SECOND, few_of, rejection};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::support::{MS, SECOND, few_of, rejection};
 use crate::{Client, Peer, Request, Response, get, response, timed};
 
 fn patient() -> QuotaConfig {

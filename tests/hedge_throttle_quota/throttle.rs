@@ -6,11 +6,11 @@ use futures::future::join_all;
 use mainstay::stack::Stack;
 use mainstay::throttle::{ThrottleConfig, ThrottleHandle, ThrottleLayer};
 use mainstay::{Executed, Failure, Kind, Outcome, Ratio, Rng};
+use test_support::{MS, NS, SECOND, rejection};
 use tokio::time::{sleep, timeout};
 use tower::limit::ConcurrencyLimit;
 use tower::{BoxError, Layer, Service, ServiceExt};
 
-use crate::support::{MS, NS, SECOND, rejection};
 use crate::{Client, Peer, Request, Response, get};
 
 struct Bench {

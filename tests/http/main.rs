@@ -7,5 +7,3 @@ mod readers;
 mod replay;
 mod respond;
 mod stack;
-#[path = "../support/mod.rs"]
-pub mod support;

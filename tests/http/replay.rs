@@ -11,9 +11,8 @@ use http_body::{Body, Frame};
 use http_body_util::{Empty, Full, StreamBody};
 use mainstay::http::{BodyLost, RecordBody, ReplayBody, ReplayBodyLayer, SafeMethods};
 use mainstay::retry::Replay;
+use test_support::data;
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt};
-
-use crate::support::data;
 
 type Item = Result<Frame<Bytes>, io::Error>;
 

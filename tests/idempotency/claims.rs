@@ -6,6 +6,7 @@ use std::panic::AssertUnwindSafe;
 use futures::FutureExt;
 use mainstay::idempotency::{IdempotencyConfig, Stored};
 use mainstay::{Executed, Kind};
+use test_support::{MS, SECOND};
 use tokio::time::sleep;
 
 use crate::fixtures::{
@@ -13,7 +14,6 @@ use crate::fixtures::{
     with_key, without_key,
 };
 use crate::map_store::{Fault, Op, State};
-use crate::support::{MS, SECOND};
 
 fn at_most_once() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()

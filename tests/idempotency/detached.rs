@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use mainstay::Deadline;
 use mainstay::idempotency::{IdempotencyConfig, OnError};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
+use test_support::SECOND;
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt};
@@ -15,7 +16,6 @@ use crate::fixtures::{
     without_key,
 };
 use crate::map_store::MapStore;
-use crate::support::SECOND;
 
 fn at_most_once() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use mainstay::idempotency::{Duplicates, Execution, IdempotencyConfig, StoreDown};
 use mainstay::{Deadline, Executed, Kind};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, advance, sleep};
 use tower::{BoxError, Layer, ServiceExt};
 
@@ -14,7 +15,6 @@ use crate::fixtures::{
     text, with_key,
 };
 use crate::map_store::{Fault, MapStore, Op};
-use crate::support::{MS, SECOND};
 
 fn at_most_once() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()

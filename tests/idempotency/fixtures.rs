@@ -10,13 +10,13 @@ use mainstay::idempotency::{
     IdempotencyConfig, IdempotencyLayer, OnError, Prepare, Tombstone, Unfit, Unreadable,
 };
 use mainstay::{Executed, Kind, Rejection, StackError};
+use test_support::{MS, SECOND};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt};
 
 use crate::map_store::{MapStore, Node};
-use crate::support::{MS, SECOND};
 
 pub(crate) const LEASE: Duration = Duration::from_secs(30);
 

@@ -13,6 +13,7 @@ use mainstay::idempotency::{
     ClientKey, Duplicates, Execution, IdempotencyConfig, OnLeaseExpired, Scoped,
 };
 use mainstay::{Deadline, Executed, Kind, Rejection, Rng, StackError};
+use test_support::{SECOND, rounds, runtime, seeds, short_or};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -22,7 +23,6 @@ use tower::{BoxError, Layer, ServiceExt};
 use crate::fixtures::{CallResult, Request, Response, TestLayer, TextCapture, layer_of};
 use crate::history_log::{BODIES, Effect, HistoryLog, KEYS, TENANTS, claim_of};
 use crate::map_store::{Fault, MapStore, Node, Op};
-use crate::support::{SECOND, rounds, runtime, seeds, short_or};
 
 const HISTORIES: u64 = 10_000;
 const LEASE: Duration = Duration::from_secs(10);

@@ -2,11 +2,11 @@
 
 use mainstay::idempotency::IdempotencyConfig;
 use mainstay::{Deadline, Executed, Kind};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 
 use crate::fixtures::{Act, App, LEASE, kind, pay, text, with_key};
 use crate::map_store::{Fault, Op};
-use crate::support::{MS, SECOND};
 
 /// The reason why a request with a granted claim has no effect.
 #[derive(Clone, Copy, Debug)]

@@ -8,6 +8,7 @@ use mainstay::idempotency::{
 };
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::{Deadline, Executed, Kind};
+use test_support::{MS, SECOND, runtime};
 use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
 use tower::{Layer, ServiceExt};
@@ -17,7 +18,6 @@ use crate::fixtures::{
     run_ready_tasks, text, with_key, without_key,
 };
 use crate::map_store::{Fault, MapStore, Op};
-use crate::support::{MS, SECOND, runtime};
 
 fn at_most_once() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()

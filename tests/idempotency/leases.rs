@@ -2,13 +2,13 @@
 
 use mainstay::idempotency::IdempotencyConfig;
 use mainstay::{Executed, Kind};
+use test_support::{MS, SECOND};
 use tokio::time::{advance, sleep};
 
 use crate::fixtures::{
     Act, App, LEASE, expect_rejection, just_before, kind, pay, run_ready_tasks, text, with_key,
 };
 use crate::map_store::{Fault, MapStore, Op, State};
-use crate::support::{MS, SECOND};
 
 fn at_most_once() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()

@@ -24,8 +24,6 @@ mod settings;
 mod spawned;
 mod store;
 mod store_failures;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod telemetry;
 mod timed;
 mod values;

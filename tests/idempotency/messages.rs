@@ -8,12 +8,12 @@ use mainstay::idempotency::{
     MemoryStore, MemoryStoreConfig, OnError,
 };
 use mainstay::{Error, Executed, Kind, Rejection, StackError, error};
+use test_support::SECOND;
 use tokio::time::sleep;
 use tower::{Layer, Service, ServiceExt};
 
 use crate::fixtures::{LEASE, run_ready_tasks};
 use crate::map_store::{MapStore, Node};
-use crate::support::SECOND;
 
 #[derive(Clone, Debug)]
 struct Message {

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use mainstay::idempotency::{Execution, IdempotencyConfig, RunOnce, StoreDown, release_key};
 use mainstay::{Kind, StackError as _};
+use test_support::SECOND;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use tower::{Layer as _, Service as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{CallResult, Request, Service, layer, pay, response, with_key};
 use crate::map_store::{Fault, MapStore, Node};
-use crate::support::SECOND;
 
 fn runs_without_store() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once().store_down(StoreDown::Run)

@@ -2,10 +2,10 @@
 
 use mainstay::Kind;
 use mainstay::idempotency::{AnyStoreHandle, Duplicates, IdempotencyConfig};
+use test_support::SECOND;
 use tokio::time::sleep;
 
 use crate::fixtures::{Act, App, LEASE, kind, pay, run_ready_tasks, text, with_key};
-use crate::support::SECOND;
 
 fn turn(app: &App, enabled: bool) {
     let handle = app.layer.handle();

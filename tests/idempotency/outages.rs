@@ -3,12 +3,12 @@
 use futures::future::join_all;
 use mainstay::idempotency::{IdempotencyConfig, StoreDown};
 use mainstay::{Deadline, Executed, Kind, Rng};
+use test_support::{Events, MS, Metrics, SECOND, seeds};
 use tokio::time::{Instant, sleep};
 use tracing::Level;
 
 use crate::fixtures::{Act, App, kind, layer, pay, text, with_key};
 use crate::map_store::{Fault, MapStore, Op};
-use crate::support::{Events, MS, Metrics, SECOND, seeds};
 
 fn config() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()

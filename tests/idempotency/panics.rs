@@ -14,6 +14,7 @@ use mainstay::idempotency::{
 };
 use mainstay::test_util::CountingWaker;
 use mainstay::{Deadline, Kind};
+use test_support::{MS, SECOND, runtime};
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, Layer, Service, ServiceExt};
 
@@ -22,7 +23,6 @@ use crate::fixtures::{
     kind, pay, text, with_key,
 };
 use crate::map_store::{Fault, MapStore, Op};
-use crate::support::{MS, SECOND, runtime};
 
 fn at_most_once() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()

@@ -10,12 +10,12 @@ use mainstay::idempotency::{
     ByMessageId, DoneOnly, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig,
 };
 use mainstay::{Deadline, Kind};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer, Service, ServiceExt};
 
 use crate::fixtures::{Act, App, LEASE, kind, pay, run_ready_tasks, text, with_key};
 use crate::map_store::{Fault, MapStore, Op};
-use crate::support::{MS, SECOND};
 
 fn at_most_once() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()

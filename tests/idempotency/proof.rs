@@ -15,11 +15,10 @@ use mainstay::idempotency::{
 };
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Error, Executed, Kind, Rejection, StackError, error};
+use test_support::SECOND;
 use tower::load_shed::LoadShedLayer;
 use tower::load_shed::error::Overloaded;
 use tower::{BoxError, Layer, Service, ServiceBuilder, ServiceExt};
-
-use crate::support::SECOND;
 
 type Ids = ByMessageId<fn(&u32) -> Option<[u8; 4]>>;
 type Once = IdempotencyLayer<Ids, DoneOnly, MemoryStore, By<SingleTenant>>;

@@ -7,6 +7,7 @@ use mainstay::idempotency::{IdempotencyConfig, OnError, Stored, Tombstone};
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::trace::TraceContext;
 use mainstay::{Attempt, Deadline, Executed, Kind, Rng};
+use test_support::{MS, SECOND};
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt};
@@ -16,7 +17,6 @@ use crate::fixtures::{
     layer_of, pay, text, without_key,
 };
 use crate::map_store::{Fault, MapStore, Op, State};
-use crate::support::{MS, SECOND};
 
 fn at_most_once() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()

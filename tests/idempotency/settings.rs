@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use mainstay::idempotency::{Duplicates, IdempotencyConfig, MemoryStoreConfig};
+use test_support::SECOND;
 
 use crate::fixtures::{App, LEASE, pay, text};
-use crate::support::SECOND;
 
 #[test]
 fn durations_are_written_as_text_and_read_in_both_forms() {

@@ -3,13 +3,13 @@
 use mainstay::idempotency::{IdempotencyConfig, StoreDown, Stored};
 use mainstay::{Executed, Kind, Rng};
 use std::error::Error as _;
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 
 use crate::fixtures::{
     Act, App, LEASE, expect_rejection, kind, layer, pay, run_ready_tasks, text, with_key,
 };
 use crate::map_store::{Fault, MapStore, Op, State};
-use crate::support::{MS, SECOND};
 
 fn config() -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use mainstay::Executed;
 use mainstay::idempotency::{Duplicates, IdempotencyConfig, StoreDown};
+use test_support::{Events, MS, Metrics, SECOND, runtime};
 use tokio::time::sleep;
 
 use crate::fixtures::{Act, App, LEASE, pay, run_ready_tasks, with_key, without_key};
 use crate::map_store::{Fault, MapStore, Op};
-use crate::support::{Events, MS, Metrics, SECOND, runtime};
 
 /// Returns the changes since the last call, by metric and label.
 fn changes(metrics: &Metrics) -> BTreeMap<String, i64> {

@@ -5,12 +5,12 @@ use mainstay::idempotency::{
     ByMessageId, DoneOnly, IdempotencyConfig, IdempotencyKeyLayer, IdempotencyLayer, StoreDown,
 };
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use test_support::{MS, Metrics, SECOND, runtime};
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, Layer, ServiceExt};
 
 use crate::fixtures::{App, pay};
 use crate::map_store::{Fault, MapStore, Op};
-use crate::support::{MS, Metrics, SECOND, runtime};
 
 #[tokio::test(start_paused = true)]
 async fn timed_layer_records_durations_of_all_calls() {

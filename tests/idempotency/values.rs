@@ -17,11 +17,11 @@ use mainstay::{Deadline, Error, Executed, Failure, Kind, Outcome, error};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use test_support::{Events, SECOND, rejection};
 use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, ServiceBuilder, ServiceExt};
 
 use crate::map_store::MapStore;
-use crate::support::{Events, SECOND, rejection};
 
 fn once(config: IdempotencyConfig) -> RunOnce<MemoryStore> {
     let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();

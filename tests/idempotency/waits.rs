@@ -5,13 +5,13 @@ use std::time::Duration;
 use futures::future::join_all;
 use mainstay::idempotency::{Duplicates, IdempotencyConfig};
 use mainstay::{Deadline, Executed, Kind};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 
 use crate::fixtures::{
     Act, App, LEASE, expect_rejection, kind, pay, run_ready_tasks, text, with_key,
 };
 use crate::map_store::{Fault, MapStore, Op};
-use crate::support::{MS, SECOND};
 
 fn waiting(max: Duration) -> IdempotencyConfig {
     IdempotencyConfig::at_most_once()

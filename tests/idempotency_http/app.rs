@@ -18,9 +18,8 @@ use mainstay::idempotency::{
 };
 use mainstay::{Kind, error};
 use serde_json::Value;
+use test_support::SECOND;
 use tower::{ServiceBuilder, ServiceExt as _};
-
-use crate::support::SECOND;
 
 pub(crate) type HttpLayer =
     IdempotencyLayer<KeyHeader, RecordResponse, MemoryStore, Unscoped, RequestContext>;

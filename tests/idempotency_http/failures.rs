@@ -11,10 +11,10 @@ use mainstay::http::{ByStatus, KeyHeader, RecordResponse, ResultPolicy, Verdict,
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, release_key};
 use mainstay::stack::{CallError, Part, Stack};
 use mainstay::{Classify as _, Executed, Outcome, Pushback};
+use test_support::SECOND;
 use tower::{BoxError, ServiceExt as _};
 
 use super::app::{RunCounter, app, layer, send, store, with_key};
-use crate::support::SECOND;
 
 /// Returns a shop whose bank is down. With `releases`, its handler frees the key of a call that
 /// was not sent.

@@ -11,9 +11,8 @@ use http_body::{Frame, SizeHint};
 use http_body_util::{BodyExt as _, StreamBody};
 use mainstay::http::{KeyHeader, ReadBody, RecordResponse};
 use mainstay::idempotency::{Capture, CaptureContext, Disposition, Prepare, Tombstone};
+use test_support::{Body, Broken};
 use tower::BoxError;
-
-use crate::support::{Body, Broken};
 
 pub(crate) type Reply = Response<ReadBody<Body>>;
 

@@ -20,10 +20,10 @@ use mainstay::idempotency::{
 };
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Error, Executed, Kind, Rejection, error};
+use test_support::SECOND;
 use tower::{Service, ServiceBuilder, ServiceExt as _};
 
 use super::app::{RunCounter, layer, problem, received, routes, send, store, with_key};
-use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]
 async fn inner_rejection_frees_the_key_and_a_timeout_does_not() {

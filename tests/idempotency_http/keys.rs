@@ -5,9 +5,9 @@ use mainstay::Kind;
 use mainstay::context::Field;
 use mainstay::http::KeyHeader;
 use mainstay::idempotency::ClientKey;
+use test_support::{Body, full};
 
 use super::fixtures::key;
-use crate::support::{Body, full};
 
 fn with(method: Method, path: &str, keys: &[&[u8]]) -> Request<Body> {
     let mut request = Request::new(full(""));

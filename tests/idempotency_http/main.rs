@@ -3,8 +3,6 @@
 
 mod app;
 mod client;
-#[path = "../support/connection.rs"]
-mod connection;
 mod failures;
 mod fixtures;
 mod handler;
@@ -20,11 +18,6 @@ mod resends;
 mod responses;
 mod served;
 mod streams;
-#[path = "../support/mod.rs"]
-pub mod support;
-#[expect(dead_code, reason = "the channel does not fail here")]
-#[path = "../tonic_fixtures/mod.rs"]
-mod tonic_fixtures;
 mod tonic_stack;
 mod upgrade;
 mod uploads;

@@ -16,10 +16,9 @@ use mainstay::idempotency::{
 };
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Error, Executed, Kind, Rejection};
+use test_support::SECOND;
 use tokio::time::sleep;
 use tower::ServiceExt as _;
-
-use crate::support::SECOND;
 
 type Keys =
     IdempotencyLayer<KeyHeader, RecordResponse, MemoryStore, By<SingleTenant>, RequestContext>;

@@ -13,13 +13,13 @@ use mainstay::http::{RecordResponse, Verdict};
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, release_key};
 use mainstay::stack::{Outage as _, Stack, TonicChannel};
 use mainstay::{Executed, Kind, StackError as _};
+use test_support::MS;
+use test_support::tonic_fixtures::{Kit, KitClient};
 use tonic::{Code, Status};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer as _, Service, ServiceExt as _, service_fn};
 
 use super::app::{RunCounter, layer, send, store, with_key};
-use super::tonic_fixtures::{Kit, KitClient};
-use crate::support::MS;
 
 /// Passes each request to `server`. With `is_lossy`, the first response to each key is lost.
 fn wire<S, B, R>(server: S, is_lossy: bool) -> BoxCloneSyncService<Request<B>, R, io::Error>

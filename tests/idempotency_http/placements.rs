@@ -19,6 +19,9 @@ use mainstay::rate::RateLayer;
 use mainstay::retry::RetryLayer;
 use mainstay::stack::Stack;
 use mainstay::{Executed, Kind, Rate, Rejection, error, grpc};
+use test_support::connection::connection;
+use test_support::tonic_fixtures::{Kit, one};
+use test_support::{Events, SECOND};
 use tokio::time::sleep;
 use tonic::Code;
 use tonic::service::LayerExt as _;
@@ -28,10 +31,7 @@ use tower::util::MapRequestLayer;
 use tower::{Layer as _, Service as _, ServiceExt as _, service_fn};
 
 use super::app::{RunCounter, layer, send, store, with_key};
-use super::connection::connection;
-use super::tonic_fixtures::{Kit, one};
 use super::tonic_stack::client;
-use crate::support::{Events, SECOND};
 
 fn counting(runs: &RunCounter) -> MethodRouter {
     let runs = runs.clone();

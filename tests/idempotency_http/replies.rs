@@ -6,10 +6,10 @@ use http_body_util::BodyExt as _;
 use mainstay::grpc::{Code, ResultPolicy};
 use mainstay::http::{RecordResponse, Verdict};
 use mainstay::idempotency::{Capture, Disposition};
+use test_support::Body;
 use tower::BoxError;
 
 use super::fixtures::{Reply, STREAMING, Step, capture, data, drain, streamed, trailers};
-use crate::support::Body;
 
 fn rule() -> RecordResponse<ResultPolicy> {
     RecordResponse::new(ResultPolicy::default())

@@ -6,10 +6,10 @@ use http_body::Body as _;
 use mainstay::Kind;
 use mainstay::http::{KeyHeader, ReadBody, RecordResponse};
 use mainstay::idempotency::{Capture, Fingerprint, Hasher, Prepare, Unfit};
+use test_support::{Body, full};
 use tower::BoxError;
 
 use super::fixtures::{Reply, Step, bytes, data, drain, key, request, streamed, trailers, unread};
-use crate::support::{Body, full};
 
 async fn read(
     rule: &KeyHeader,

@@ -15,11 +15,11 @@ use mainstay::breaker::{BreakerConfig, State};
 use mainstay::context::Field;
 use mainstay::idempotency::IdempotencyKeyLayer;
 use mainstay::stack::{Preset, Stack};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 use tower::{Layer as _, ServiceExt as _};
 
 use super::app::layer;
-use crate::support::{MS, SECOND};
 
 /// Returns a server whose handler responds with `status` during the `outage`.
 fn bank(status: StatusCode, outage: Range<Duration>) -> Router {

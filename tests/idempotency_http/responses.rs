@@ -7,12 +7,12 @@ use mainstay::context::Field;
 use mainstay::http::{RecordResponse, ResultPolicy, Verdict};
 use mainstay::idempotency::{Capture, CaptureContext, Disposition, Stored, Tombstone};
 use mainstay::{Executed, Kind, Rejection};
+use test_support::{Body, full};
 use tower::BoxError;
 
 use super::fixtures::{
     Reply, Step, TOO_LARGE, bytes, capture, data, drain, replay, streamed, trailers,
 };
-use crate::support::{Body, full};
 
 fn rule() -> RecordResponse {
     RecordResponse::default()

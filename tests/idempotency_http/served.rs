@@ -12,10 +12,10 @@ use http::{Request, StatusCode};
 use mainstay::http::{KeyHeader, RespondLayer};
 use mainstay::idempotency::{Duplicates, IdempotencyConfig, IdempotencyLayer};
 use mainstay::{Deadline, Executed, Kind, error};
+use test_support::SECOND;
 use tower::ServiceBuilder;
 
 use super::app::{RunCounter, app, app_of, layer, problem, routes, send, store, with_key};
-use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]
 async fn duplicate_gets_the_marked_replay() {

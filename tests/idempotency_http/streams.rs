@@ -6,12 +6,12 @@ use http::Response;
 use http_body_util::BodyExt as _;
 use mainstay::http::{RecordResponse, Verdict};
 use mainstay::idempotency::Disposition;
+use test_support::{Body, Broken, SECOND, full};
 use tokio::time::Instant;
 
 use super::fixtures::{
     STREAMING, Step, TOO_LARGE, bytes, capture, data, drain, streamed, trailers, unread,
 };
-use crate::support::{Body, Broken, SECOND, full};
 
 fn rule() -> RecordResponse {
     RecordResponse::default()

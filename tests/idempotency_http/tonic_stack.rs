@@ -12,14 +12,13 @@ use mainstay::http::Verdict;
 use mainstay::idempotency::{
     Execution, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig,
 };
+use test_support::SECOND;
+use test_support::connection::connection;
+use test_support::tonic_fixtures::{Kit, KitClient, Replies, many, one};
 use tonic::body::Body;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Response, Status};
 use tower::ServiceBuilder;
-
-use super::connection::connection;
-use super::tonic_fixtures::{Kit, KitClient, Replies, many, one};
-use crate::support::SECOND;
 
 /// Returns the response of a method. `number` counts all runs.
 async fn respond(

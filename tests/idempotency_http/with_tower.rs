@@ -16,6 +16,8 @@ use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::{Outage as _, Stack};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Executed, Kind, Rate, Rejection, StackError as _, error};
+use test_support::SECOND;
+use test_support::tonic_fixtures::{Kit, KitClient, one};
 use tonic::Code;
 use tower::buffer::BufferLayer;
 use tower::load_shed::LoadShedLayer;
@@ -23,8 +25,6 @@ use tower::load_shed::error::Overloaded;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use super::app::{RunCounter, send, store, with_key};
-use super::tonic_fixtures::{Kit, KitClient, one};
-use crate::support::SECOND;
 
 /// Runs `$test` with each of the three layers, which `$between` creates.
 macro_rules! with_each_layer {

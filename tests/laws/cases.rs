@@ -2,8 +2,9 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use test_support::{Seeds, rounds, seeds, short_or};
+
 use crate::kinds::{KINDS, LayerKind};
-use crate::support::{Seeds, rounds, seeds, short_or};
 
 /// A layer to which a law does not apply, or not in all traffic.
 pub(crate) struct Exception {

@@ -1,6 +1,7 @@
 //! Changes of the settings through a handle, before the first call and while calls run.
 
 use mainstay::stack::PartConfig;
+use test_support::MS;
 use tokio::time::sleep;
 use tower::Layer;
 
@@ -11,7 +12,6 @@ use crate::rng::SplitMix;
 use crate::settings::Mode;
 use crate::streams::Stream;
 use crate::subject::Subject;
-use crate::support::MS;
 use crate::traffic::{send, simulate};
 
 #[test]

@@ -26,6 +26,4 @@ mod settings;
 mod sharing;
 mod streams;
 mod subject;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod traffic;

@@ -23,10 +23,9 @@ use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::trace::{NormalizeTraceLayer, TraceClientLayer, TraceConfig, TraceServerLayer};
 use mainstay::{Deadline, Error, error};
+use test_support::MS;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
-
-use crate::support::MS;
 
 type Client = BoxCloneSyncService<Request<()>, Response<()>, Error<Infallible>>;
 

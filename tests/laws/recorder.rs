@@ -1,6 +1,6 @@
 //! Records the metrics of the layer under test.
 //!
-//! `support::Metrics` does not fit: it rejects the series of neighbours and labels such as
+//! `test_support::Metrics` does not fit: it rejects the series of neighbours and labels such as
 //! `endpoint`, and its readings do not show which series are gauges.
 
 use std::collections::BTreeMap;

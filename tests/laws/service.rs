@@ -7,6 +7,7 @@ use http::Request;
 use mainstay::retry::{ByClone, Jitter, RetryConfig, RetryLayer};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Attempt, Deadline, Priority};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 use tower::limit::ConcurrencyLimit;
 use tower::util::BoxCloneSyncService;
@@ -14,7 +15,6 @@ use tower::{BoxError, Layer, service_fn};
 
 use crate::rng::SplitMix;
 use crate::streams::Stream;
-use crate::support::{MS, SECOND};
 
 /// A request has the number of its call. Only the balancer needs it to be an HTTP request.
 pub(crate) type Call = Request<u64>;

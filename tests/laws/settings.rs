@@ -21,10 +21,10 @@ use mainstay::switch::SwitchConfig;
 use mainstay::throttle::ThrottleConfig;
 use mainstay::timeout::TimeoutConfig;
 use mainstay::{Rate, Ratio};
+use test_support::{MS, SECOND};
 
 use crate::rng::{self, SplitMix};
 use crate::service::ENDPOINTS;
-use crate::support::{MS, SECOND};
 
 /// The values of the settings `enabled` and `trial`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

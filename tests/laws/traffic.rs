@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use mainstay::{Deadline, Priority, StackError};
+use test_support::{MS, SECOND, runtime};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tower::{BoxError, ServiceExt};
 
@@ -13,7 +14,6 @@ use crate::rng::{self, SplitMix};
 use crate::service::{Call, Client, Log, Neighbours, service};
 use crate::settings::time;
 use crate::streams::Stream;
-use crate::support::{MS, SECOND, runtime};
 
 const CALLS: u64 = 100;
 

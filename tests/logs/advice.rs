@@ -9,14 +9,14 @@ use mainstay::Ratio;
 use mainstay::grpc::IdempotentMethods;
 use mainstay::retry::{Resend, RetryConfig, RetryLayer, TokenBudget, TokenConfig};
 use mainstay::stack::Stack;
+use test_support::connection::connection;
+use test_support::{Events, MS, SECOND};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::{Channel, Server};
 use tower::{BoxError, Layer as _, Service, ServiceExt as _, service_fn};
 
-use crate::connection::connection;
 use crate::fixtures::{Web, assert_logged, lines, name, request, send, web};
-use crate::support::{Events, MS, SECOND};
 
 /// Counts the requests that reach a service.
 #[derive(Clone, Default)]

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
 use mainstay::retry::RetryLayer;
+use test_support::{Events, SECOND};
 use tokio::time::sleep;
 use tower::{BoxError, Layer as _, service_fn};
 
 use crate::fixtures::{assert_logged, lines, name, send};
-use crate::support::{Events, SECOND};
 
 const COUNTS_ATTEMPTS: &str = "the counts include retries";
 const STAYS_OPEN: &str = "probes then test the service until it recovers";

@@ -1,10 +1,10 @@
 //! The lines of a campaign that waits for a held lock.
 
 use mainstay::coordination::{LeaderElection, LocalNode};
+use test_support::{Events, SECOND};
 use tokio::time::{sleep, timeout};
 
 use crate::fixtures::{assert_logged, lines, name};
-use crate::support::{Events, SECOND};
 
 fn waits(events: &Events) -> usize {
     let text = lines(events).concat();

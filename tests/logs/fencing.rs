@@ -7,10 +7,10 @@ use mainstay::coordination::{
     FencingGate, FencingLayer, FencingToken, StoreError, TokenRecord, TokenStore,
 };
 use mainstay::{Name, StackError as _};
+use test_support::Events;
 use tower::{Layer as _, ServiceExt as _};
 
 use crate::fixtures::{get, lines, name, work};
-use crate::support::Events;
 
 const NOT_WRITTEN: &str = "could not be recorded: the token store could not be read or written";
 

@@ -7,12 +7,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use http::{Request, Response};
 use mainstay::{Kind, Name, StackError as _};
+use test_support::{Body, Events, SECOND, full};
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, Service, ServiceExt as _, service_fn};
 use tracing::Level;
-
-use crate::support::{Body, Events, SECOND, full};
 
 /// Returns a new name. Layers of one name share a limit on their lines, also across tests.
 pub(crate) fn name() -> Name {

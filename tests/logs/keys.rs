@@ -8,12 +8,12 @@ use mainstay::idempotency::{
 };
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Deadline, Kind};
+use test_support::{Body, Broken, Events, SECOND, frames, full};
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer as _, service_fn};
 
 use crate::fixtures::{assert_logged, lines, name, request, send};
-use crate::support::{Body, Broken, Events, SECOND, frames, full};
 
 const ONCE: IdempotencyConfig = IdempotencyConfig::at_most_once();
 

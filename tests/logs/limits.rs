@@ -12,10 +12,10 @@ use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::rate::{Meter, RateConfig, RateKey, RateLayer, RateStore, Sharing};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Deadline, Rate, Ratio};
+use test_support::{Events, Item, MS, SECOND};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{assert_logged, burst, get, name, request, send, web, work};
-use crate::support::{Events, Item, MS, SECOND};
 
 #[tokio::test(start_paused = true)]
 async fn bulkhead_names_the_setting_after_a_reload() {

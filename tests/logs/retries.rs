@@ -8,10 +8,10 @@ use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::{FunctionStack, Preset, SendWith as _, Stack};
 use mainstay::{Deadline, Rate};
 use reqwest::dns::{Name, Resolve, Resolving};
+use test_support::{Events, MS, SECOND, refusing_address};
 use tower::{BoxError, Layer as _, Service as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{Web, assert_logged, get, lines, name, request, send, web};
-use crate::support::{Events, MS, SECOND, refusing_address};
 
 /// Makes a call through a client's stack, and returns its events.
 async fn call(config: RetryConfig, method: &str, transport: Web) -> Events {

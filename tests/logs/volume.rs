@@ -8,11 +8,11 @@ use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::rate::{RateConfig, RateLayer};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Name, Rate};
+use test_support::{Events, MS, SECOND, passes_in_own_process};
 use tokio::time::sleep;
 use tower::{Layer as _, ServiceExt as _};
 
 use crate::fixtures::{Work, assert_logged, burst, get, lines, name, work};
-use crate::support::{Events, MS, SECOND, passes_in_own_process};
 
 async fn time_out(name: Name, calls: usize) {
     burst(TimeoutLayer::new(name, MS).unwrap(), calls).await;

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use mainstay::rate::{Rate, RateConfig, RateKey, RateLayer, Remaining};
 use mainstay::{Deadline, Executed, Kind};
+use test_support::{MS, NS, SECOND, rejection};
 use tokio::time::{advance, sleep};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::support::{MS, NS, SECOND, rejection};
 use crate::{Order, layer, order, pass, rejected, service};
 
 #[tokio::test(start_paused = true)]

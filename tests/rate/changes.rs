@@ -3,10 +3,10 @@
 use mainstay::rate::{Rate, RateConfig, RateKey, Remaining};
 use mainstay::stack::Registry;
 use serde_json::json;
+use test_support::SECOND;
 use tokio::time::advance;
 use tower::ServiceExt as _;
 
-use crate::support::SECOND;
 use crate::{Order, layer, order, pass, service};
 
 /// Uses `used` units of `old`, and returns the calls that pass at once under `new`.

@@ -9,6 +9,7 @@ use http::{Request, StatusCode};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::rate::{Rate, RateConfig, RateKey, RateLayer, Sharing};
 use mainstay::{Deadline, Kind, Rng};
+use test_support::{Events, MS, Metrics, SECOND, rejection, rounds, seeds};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 use tower::{BoxError, Layer as _, Service, ServiceExt as _, service_fn};
@@ -16,7 +17,6 @@ use tracing::{Instrument as _, Level};
 
 use crate::http::server;
 use crate::shared::{Health, MapStore};
-use crate::support::{Events, MS, Metrics, SECOND, rejection, rounds, seeds};
 use crate::{
     Order, OrderCost, OrderKey, OrderLayer, by_tenant, cost, layer, order, pass, rejected, service,
 };

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use mainstay::StackError;
 use mainstay::rate::{Rate, RateLayer};
+use test_support::MS;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{interval, timeout};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
-use crate::support::MS;
 use crate::{Order, by_tenant, order};
 
 type Shop = BoxCloneSyncService<Order, (), BoxError>;

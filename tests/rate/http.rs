@@ -10,11 +10,10 @@ use mainstay::http::{ForwardedFor, RateLimitFields, RespondLayer};
 use mainstay::rate::{Rate, RateConfig, RateLayer};
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::{error, grpc};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, advance};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceBuilder, ServiceExt};
-
-use crate::support::{MS, SECOND};
 
 pub(crate) type Server = BoxCloneSyncService<Request<()>, Response<Bytes>, BoxError>;
 

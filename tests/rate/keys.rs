@@ -1,10 +1,10 @@
 //! Limits of each key, and the bound on their number.
 
 use mainstay::rate::{Rate, RateConfig, RateKey, RateLayer};
+use test_support::{Events, MS, Metrics, SECOND};
 use tokio::time::advance;
 use tower::ServiceExt as _;
 
-use crate::support::{Events, MS, Metrics, SECOND};
 use crate::{Order, OrderCost, cost, layer, order, pass, service};
 
 #[tokio::test(start_paused = true)]

@@ -9,16 +9,13 @@ mod keys;
 mod pacing;
 mod shared;
 mod slow_store;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod telemetry;
 mod waits;
 
 use mainstay::Rejection;
 use mainstay::rate::{FindKey, RateConfig, RateKey, RateLayer, RateLimit};
+use test_support::rejection;
 use tower::{BoxError, Layer, Service, ServiceExt};
-
-use support::rejection;
 
 /// A request of a tenant.
 #[derive(Clone, Copy, Debug)]

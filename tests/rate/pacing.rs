@@ -8,11 +8,11 @@ use futures::future::join_all;
 use http::{Request, Response};
 use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::rate::{Rate, RateConfig};
+use test_support::{MS, SECOND, few_of};
 use tokio::time::{Instant, sleep, timeout};
 use tower::{Layer as _, ServiceExt as _};
 
 use crate::http::server;
-use crate::support::{MS, SECOND, few_of};
 
 /// Limits, and the time in which 200 units of the tightest one refill.
 fn cases() -> [(RateConfig, Duration); 8] {

@@ -11,10 +11,10 @@ use mainstay::rate::{
     Meter, Rate, RateConfig, RateExceeded, RateKey, RateLayer, RateStore, Sharing,
 };
 use mainstay::{Deadline, Kind, Rng};
+use test_support::{Events, MS, Metrics, SECOND, rejection};
 use tokio::time::{Instant, sleep, sleep_until};
 use tower::{BoxError, Layer as _, ServiceExt as _};
 
-use crate::support::{Events, MS, Metrics, SECOND, rejection};
 use crate::{
     Order, OrderCost, OrderKey, OrderLayer, by_tenant, cost, layer, order, pass, rejected, service,
 };

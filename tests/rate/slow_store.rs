@@ -7,11 +7,11 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use mainstay::rate::{Meter, Rate, RateLayer, RateStore, Sharing};
 use mainstay::{Deadline, Rng};
+use test_support::{MS, SECOND, is_thorough, short_or};
 use tokio::time::{Instant, sleep, sleep_until};
 use tower::{BoxError, Layer as _, ServiceExt as _};
 
 use crate::shared::MapStore;
-use crate::support::{MS, SECOND, is_thorough, short_or};
 
 /// Calls a second, and the burst.
 const LIMIT: u32 = 50;

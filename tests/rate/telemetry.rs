@@ -2,9 +2,9 @@
 
 use futures::FutureExt;
 use mainstay::rate::{Rate, RateConfig};
+use test_support::{Metrics, SECOND};
 use tower::ServiceExt;
 
-use crate::support::{Metrics, SECOND};
 use crate::{Order, layer, order, rejected, service};
 
 #[tokio::test(start_paused = true)]

@@ -9,10 +9,10 @@ use futures::future::{join_all, lazy};
 use mainstay::rate::{Rate, RateConfig, RateLayer};
 use mainstay::test_util::{Probe, Readiness, Stepper};
 use mainstay::{Deadline, Error, Kind, error};
+use test_support::{MS, SECOND, rejection};
 use tokio::time::{Instant, advance};
 use tower::{BoxError, Layer, Service, ServiceExt};
 
-use crate::support::{MS, SECOND, rejection};
 use crate::{layer, order, pass, rejected, service};
 
 fn one_a_second(max_wait: Duration) -> RateConfig {

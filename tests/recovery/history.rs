@@ -5,8 +5,8 @@
 //! except in the tests of custom breakers. All times are in seconds.
 
 use mainstay::balance::Endpoint;
+use test_support::few_of;
 
-use crate::amounts::few_of;
 use crate::callers::{Burst, CallPattern, Callers};
 use crate::client::{Circuit, Part, Retries, Settings, balancer};
 use crate::rng::{SplitMix, count};

@@ -14,8 +14,6 @@
 //! | `MAINSTAY_LONG=1` | runs 120 scenarios, in place of 8 |
 //! | `MAINSTAY_THOROUGH=1` | runs 2,000 scenarios |
 
-#[path = "../support/amounts.rs"]
-pub mod amounts;
 mod callers;
 mod checks;
 mod client;
@@ -30,7 +28,7 @@ use std::fmt::{Debug, Write as _};
 use std::ops::Range;
 use std::time::Duration;
 
-use amounts::{is_thorough, short_or};
+use test_support::{is_thorough, short_or};
 
 /// The seeds from here on were not used to choose the rules.
 const FIRST_SEED: u64 = 5_000_000;

@@ -11,11 +11,11 @@ use mainstay::retry::{Jitter, RetryConfig, RetryEvent};
 use mainstay::stack::{FunctionStack, SendWith, Stack};
 use mainstay::{Attempt, Error, Failure, Kind, Outcome, Rejection, StackError, fallback};
 use reqwest::Body;
+use test_support::Events;
 use tower::util::MapRequestLayer;
 use tower::{BoxError, ServiceExt, service_fn};
 
 use crate::mock::{Act, Mock, client, opens_at_once, refusing, stack};
-use crate::support::Events;
 
 const LOGIN: &str = "password authentication failed";
 

@@ -14,5 +14,3 @@ mod requests;
 mod retry_lists;
 mod retry_timeouts;
 mod send_with;
-#[path = "../support/mod.rs"]
-pub mod support;

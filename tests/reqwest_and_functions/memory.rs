@@ -6,9 +6,8 @@ use allocation_counter::measure;
 use futures::FutureExt;
 use http::{Request, Response};
 use mainstay::stack::{FunctionStack, PerKeyLayer, Stack};
+use test_support::{assert_allocations, size_limit};
 use tower::{Layer, ServiceExt, service_fn};
-
-use crate::support::{assert_allocations, size_limit};
 
 #[tokio::test(start_paused = true)]
 async fn run_allocates_the_retry_state_and_two_futures() {

@@ -13,9 +13,8 @@ use http::StatusCode;
 use mainstay::breaker::BreakerConfig;
 use mainstay::retry::RetryConfig;
 use mainstay::stack::{HttpClient, Stack, StackBuilder};
+use test_support::{refusing_address, stop_listening};
 use tokio::net::{TcpListener, TcpStream};
-
-use crate::support::{refusing_address, stop_listening};
 
 /// The server's reaction to one request.
 #[derive(Clone)]

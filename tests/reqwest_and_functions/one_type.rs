@@ -225,7 +225,7 @@ async fn value_of_a_hedge_wins_over_the_error_before_it() {
         };
         stack.run(usual).await.unwrap();
     }
-    let events = crate::support::Events::capture();
+    let events = test_support::Events::capture();
     let mut results = vec![Ok("hedge"), Err("first")];
     let slow = || {
         let result = results.pop().unwrap();

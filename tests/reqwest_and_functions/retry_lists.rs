@@ -15,12 +15,12 @@ use mainstay::http::ByStatus;
 use mainstay::retry::{RetryConfig, RetryLayer, Stop};
 use mainstay::stack::{ClientStack, HttpClient, SendWith as _, Stack, StackBuilder};
 use mainstay::{error, fallback};
+use test_support::{MS, Metrics, SECOND};
 use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use crate::mock::{Act, Mock, client, stack};
-use crate::support::{MS, Metrics, SECOND};
 
 type Transport = BoxCloneSyncService<Request<String>, Response<String>, io::Error>;
 

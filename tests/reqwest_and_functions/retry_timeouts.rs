@@ -13,12 +13,12 @@ use mainstay::stack::{FunctionStack, SendWith as _, Stack};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Deadline, Executed, Kind, Rejection};
 use reqwest::{ClientBuilder, RequestBuilder};
+use test_support::{MS, SECOND};
 use tonic::transport::Endpoint;
 use tower::layer::layer_fn;
 use tower::{BoxError, Layer, Service, ServiceBuilder, ServiceExt as _, service_fn};
 
 use crate::mock::{Act, Mock};
-use crate::support::{MS, SECOND};
 
 const LIMIT: Duration = Duration::from_millis(50);
 

@@ -9,12 +9,12 @@ use mainstay::retry::{
     WindowedBudget, WindowedConfig,
 };
 use mainstay::{Failure, Outcome, Ratio};
+use test_support::MS;
 use tokio::time::Instant;
 use tower::{Layer, ServiceExt};
 
 use crate::fixtures::*;
 use crate::stops::stops;
-use crate::support::MS;
 
 fn quick() -> RetryConfig {
     exact().base_delay(Duration::ZERO)

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use futures::FutureExt;
 use mainstay::retry::{ConcurrencyBudget, Replay, ResponseFuture, Retry};
 use mainstay::{Attempt, Failure, Outcome};
+use test_support::{MS, Metrics, SECOND, size_limit};
 use tower::limit::{ConcurrencyLimit, ConcurrencyLimitLayer};
 use tower::{Layer, Service, ServiceExt};
 
 use crate::fixtures::*;
-use crate::support::{MS, Metrics, SECOND, size_limit};
 use crate::telemetry::counted_outcomes;
 
 type Limited = ConcurrencyLimit<Server>;

@@ -13,10 +13,9 @@ use mainstay::retry::{
     TokenConfig, Unlimited,
 };
 use mainstay::{Failure, Outcome, Pushback, Ratio, Rng};
+use test_support::{MS, SECOND, rounds, runtime, seeds, short_or};
 use tokio::time::{Instant, sleep_until};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
-
-use crate::support::{MS, SECOND, rounds, runtime, seeds, short_or};
 
 #[derive(Debug)]
 struct Backoff {

@@ -11,7 +11,5 @@ mod predicates;
 mod readiness;
 mod schedules;
 mod stops;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod telemetry;
 mod waits;

@@ -2,11 +2,11 @@
 
 use mainstay::retry::{Nested, RetryConfig, Stop};
 use mainstay::{Attempt, Failure};
+use test_support::MS;
 use tower::{Layer, ServiceExt};
 
 use crate::fixtures::*;
 use crate::stops::stops;
-use crate::support::MS;
 
 fn quick() -> RetryConfig {
     exact().base_delay(MS)

@@ -11,11 +11,10 @@ use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::Stack;
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Error, Executed, Kind, Rejection, StackError};
+use test_support::{MS, SECOND};
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
-
-use crate::support::{MS, SECOND};
 
 /// It is neither `Clone` nor `Copy`, like most errors.
 #[derive(Debug, PartialEq)]

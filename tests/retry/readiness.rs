@@ -5,6 +5,7 @@ use std::time::Duration;
 use mainstay::retry::{Replay as _, Retry, RetryConfig, RetryLayer, Stop, WindowedBudget};
 use mainstay::{Deadline, Failure, Kind, Outcome};
 use std::sync::Arc;
+use test_support::{MS, SECOND, rejection};
 use tokio::time::Instant;
 use tower::buffer::BufferLayer;
 use tower::limit::ConcurrencyLimitLayer;
@@ -13,7 +14,6 @@ use tower_test::mock::{self, Handle, Mock};
 
 use crate::fixtures::*;
 use crate::stops::stops;
-use crate::support::{MS, SECOND, rejection};
 
 #[tokio::test(start_paused = true)]
 async fn attempts_pass_a_concurrency_limit_and_a_buffer() {
@@ -127,7 +127,7 @@ async fn unready_service_ends_the_call_with_the_last_error() {
 
 #[tokio::test(start_paused = true)]
 async fn unready_service_logs_one_warning() {
-    let events = crate::support::Events::capture();
+    let events = test_support::Events::capture();
     let mut upstream = upstream(exact());
     for _ in 0..3 {
         upstream.handle.allow(1);

@@ -8,9 +8,8 @@ use mainstay::retry::{
     TokenBudget, TokenConfig,
 };
 use mainstay::{Failure, Outcome, Ratio, Rng};
+use test_support::seeds;
 use tokio::time::Instant;
-
-use crate::support::seeds;
 
 /// The expected behaviour of a budget, in the simplest form.
 trait Model {

@@ -8,10 +8,10 @@ use mainstay::{
     Deadline, Error, Executed, Failure, Kind, Outcome, Pushback, Rejection, StackError,
 };
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use test_support::{MS, SECOND};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
 use crate::fixtures::*;
-use crate::support::{MS, SECOND};
 
 /// Returns the stops that were counted, with their numbers.
 pub(crate) fn stops(handle: &RetryHandle) -> Vec<(Stop, u64)> {

@@ -2,11 +2,11 @@
 
 use mainstay::retry::{RetryLayer, WindowedBudget, WindowedConfig};
 use mainstay::{Failure, Name, Outcome, Ratio};
+use test_support::{Events, MS, Metrics, SECOND};
 use tokio::time::timeout;
 use tower::{Layer, ServiceExt};
 
 use crate::fixtures::*;
-use crate::support::{Events, MS, Metrics, SECOND};
 
 /// Returns the outcomes that `mainstay_calls_total` has counted, with their numbers.
 pub(crate) fn counted_outcomes(metrics: &Metrics) -> Vec<(String, u64)> {
@@ -79,7 +79,7 @@ async fn timed_layer_records_durations_including_waits() {
 async fn only_retries_stops_and_budget_changes_are_logged() {
     // Other tests could use up the lines of this name.
     let name = "telemetry::only_retries_stops_and_budget_changes_are_logged";
-    if crate::support::passes_in_own_process(name) {
+    if test_support::passes_in_own_process(name) {
         return;
     }
     let events = Events::capture();

@@ -3,11 +3,11 @@
 use mainstay::retry::{Jitter, RetryConfig};
 use mainstay::{Deadline, Failure, Outcome, Pushback, Rng};
 use std::time::Duration;
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, timeout};
 use tower::{Layer, Service, ServiceExt};
 
 use crate::fixtures::*;
-use crate::support::{MS, SECOND};
 
 async fn times(config: RetryConfig, server: Server) -> Vec<Duration> {
     let service = layer(config).layer(server.handle());

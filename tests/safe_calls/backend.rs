@@ -11,11 +11,10 @@ use futures::future::BoxFuture;
 use http::{HeaderMap, Method, Request, Response};
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
+use test_support::MS;
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 use tower::Service;
-
-use crate::support::MS;
 
 pub(crate) const READ_PATH: &str = "/shop.Till/Count";
 pub(crate) const WRITE_PATH: &str = "/shop.Till/Charge";

@@ -10,13 +10,13 @@ use mainstay::retry::RetryLayer;
 use mainstay::stack::{HttpClient, HttpServer, Registry, Stack, StackBuilder, StackLayer};
 use mainstay::timeout::TimeoutLayer;
 use serde_json::json;
+use test_support::SECOND;
 use tower::util::MapRequestLayer;
 use tower::{ServiceExt as _, service_fn};
 
 use crate::backend::Step::Resets;
 use crate::backend::{Backend, READ};
 use crate::clients::{client, http_stack, status_of, transport};
-use crate::support::SECOND;
 use crate::ways_in::http_retry;
 
 #[tokio::test(start_paused = true)]

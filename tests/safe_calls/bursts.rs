@@ -6,13 +6,13 @@ use futures::future::join_all;
 use mainstay::breaker::{BreakerHandle, State};
 use mainstay::retry::{Jitter, RetryConfig};
 use mainstay::stack::{HttpClient, Stack, StackBuilder};
+use test_support::{MS, SECOND};
 use tokio::time::sleep;
 use tower::ServiceExt as _;
 
 use crate::backend::Step::{Hangs, Refuses, Resets, Responds, Succeeds};
 use crate::backend::{Backend, Call, Step};
 use crate::clients::{Client, boxed, client, status_of, transport};
-use crate::support::{MS, SECOND};
 
 const BURST: u32 = 25;
 

@@ -9,12 +9,12 @@ use http_body_util::{BodyExt as _, Either, Full};
 use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::http::{ByUrl, ServerErrors};
 use mainstay::stack::{BuildWith as _, ClientStack, Stack};
+use test_support::Events;
 use tower::{Layer as _, ServiceExt as _};
 
 use crate::backend::Step::Succeeds;
 use crate::backend::{Backend, READ};
 use crate::clients::{at, chain, send_with};
-use crate::support::Events;
 
 type Cache = CacheLayer<ByUrl, ServerErrors>;
 

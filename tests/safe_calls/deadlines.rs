@@ -7,13 +7,13 @@ use mainstay::deadline::DeadlineConfig;
 use mainstay::stack::{FunctionStack, Registry, Stack};
 use mainstay::{Deadline, Kind};
 use metrics_exporter_prometheus::PrometheusBuilder;
+use test_support::{SECOND, rejection};
 use tokio::time::Instant;
 use tower::ServiceExt as _;
 
 use crate::backend::Step::Hangs;
 use crate::backend::{Backend, READ};
 use crate::clients::{client, transport};
-use crate::support::{SECOND, rejection};
 
 /// Returns the time that a nested call would have.
 async fn time_left_inside(stack: impl Into<FunctionStack>) -> Option<Duration> {

@@ -1,13 +1,13 @@
 //! The handle of a breaker does not turn on a breaker whose settings turn it off.
 
 use mainstay::breaker::{BreakerConfig, BreakerHandle, BreakerLayer, State};
+use test_support::SECOND;
 use tokio::time::sleep;
 use tower::Layer as _;
 
 use crate::backend::Step::Responds;
 use crate::backend::{Backend, READ};
 use crate::clients::{Client, bare, boxed, status_of};
-use crate::support::SECOND;
 
 /// Returns a breaker around a service that is down.
 fn breaker(is_enabled: bool) -> (BreakerHandle, Client) {

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mainstay::Rng;
+use test_support::{MS, SECOND};
 use tokio::time::{sleep, timeout};
 
 use crate::backend::{Backend, Call, Step};
-use crate::support::{MS, SECOND};
 use crate::ways_in::Way;
 
 /// The faults of a history. After each but `Refuses`, the call has run.

@@ -12,6 +12,7 @@ use mainstay::replay::ByClone;
 use mainstay::retry::{Resend, RetryConfig, RetryLayer};
 use mainstay::stack::{BuildWith as _, Preset, Stack};
 use mainstay::timeout::TimeoutLayer;
+use test_support::{MS, seeds, short_or};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use crate::backend::{Backend, Call, WRITE_PATH, keyed};
@@ -21,7 +22,6 @@ use crate::clients::{
     without_network,
 };
 use crate::history::{History, MissingFaults, orders};
-use crate::support::{MS, seeds, short_or};
 use crate::ways_in::{
     Caller, FROM_GRPC, FROM_HTTP, FROM_NEW, SingleLayers, Way, client_with_keys, function_stack,
     http_client, http_retry, inside_idempotency_layer, is_refusal, plain_service, retried_route,

@@ -6,6 +6,7 @@ use mainstay::hedge::HedgeLayer;
 use mainstay::http::{ByStatus, RequestContext};
 use mainstay::replay::ByClone;
 use mainstay::retry::RetryLayer;
+use test_support::{Events, MS, passes_in_own_process, runtime};
 use tower::Layer as _;
 
 use crate::backend::Step::{IsSlow, Refuses, Resets, Responds, Succeeds};
@@ -13,7 +14,6 @@ use crate::backend::{Backend, Call, READ, Step, WRITE};
 use crate::clients::{
     Client, bare, boxed, client, eager_hedge, http_stack, plain_stack, status_of, transport,
 };
-use crate::support::{Events, MS, passes_in_own_process, runtime};
 use crate::ways_in::Wrap;
 
 fn retry() -> RetryLayer {

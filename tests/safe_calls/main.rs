@@ -1,8 +1,5 @@
 //! By default, a write runs at most once, and no caller gets the response of another.
 
-#[path = "../support/mod.rs"]
-pub mod support;
-
 mod backend;
 mod builders;
 mod bursts;

@@ -5,12 +5,12 @@ use std::io;
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::stack::{FunctionStack, PlainClient, Registry, StackBuilder};
 use mainstay::{Error, Failure, Outcome};
+use test_support::{Events, SECOND};
 use tower::{ServiceExt as _, service_fn};
 
 use crate::backend::Step::{Hangs, Refuses, Resets, Succeeds};
 use crate::backend::{Backend, READ, Step, WRITE};
 use crate::clients::{plain_stack, plain_stack_with_file};
-use crate::support::{Events, SECOND};
 use crate::ways_in::{Predicate, function_stack, plain_service, stack_layer};
 
 type Builder = fn() -> StackBuilder<PlainClient>;

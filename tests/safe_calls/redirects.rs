@@ -8,6 +8,7 @@ use mainstay::retry::RetryConfig;
 use mainstay::stack::{HttpClient, Outage as _, Preset, Stack, StackBuilder};
 use mainstay::{Executed, fallback};
 use reqwest_middleware::Middleware;
+use test_support::{MS, refusing_address};
 use tower_http::follow_redirect::FollowRedirect;
 
 use crate::backend::Step::{RedirectsTo, Refuses, Succeeds};
@@ -15,7 +16,6 @@ use crate::backend::{Backend, READ, WRITE};
 use crate::clients::{
     at, boxed, chain, for_reqwest, http_stack, middleware, reqwest_client, send_with, status_of,
 };
-use crate::support::{MS, refusing_address};
 
 /// The default client, and the preset that also resends a POST after a failed connection.
 fn stacks() -> [StackBuilder<HttpClient>; 2] {

@@ -3,6 +3,7 @@
 use mainstay::Rate;
 use mainstay::quota::QuotaLayer;
 use mainstay::stack::{PerKeyLayer, Registry, Stack};
+use test_support::{Events, SECOND};
 use tokio::time::sleep;
 use tower::Layer as _;
 
@@ -10,7 +11,6 @@ use crate::backend::Step::Succeeds;
 use crate::backend::{Backend, READ};
 use crate::clients::{Client, boxed, status_of, transport};
 use crate::history::orders;
-use crate::support::{Events, SECOND};
 
 const FIRST: &str = "first.pair.invalid";
 const SECOND_KEY: &str = "second.pair.invalid";

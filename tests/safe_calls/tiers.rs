@@ -6,6 +6,7 @@ use http::Request;
 use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use mainstay::retry::{Resend, RetryConfig};
 use mainstay::{Executed, Kind, Rng};
+use test_support::{SECOND, rejection, seeds, short_or};
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt as _;
 
@@ -13,7 +14,6 @@ use crate::backend::Step::{Hangs, LosesResponse, Refuses, Resets, Responds, Succ
 use crate::backend::{Backend, Call, READ, Step, WRITE, keyed};
 use crate::clients::{Client, TIMEOUT, Transport, client, hedged_client, http_stack, status_of};
 use crate::history::faulty_backend;
-use crate::support::{SECOND, rejection, seeds, short_or};
 
 const FAULTS: [Step; 4] = [LosesResponse, Resets, Hangs, Responds(503)];
 

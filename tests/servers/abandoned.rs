@@ -15,11 +15,11 @@ use mainstay::idempotency::{
 };
 use mainstay::shutdown::{Shutdown, ShutdownConfig, ShutdownError};
 use mainstay::stack::{Registry, Stack};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep, timeout};
 use tower::ServiceExt as _;
 
 use crate::request;
-use crate::support::{MS, SECOND};
 
 const CEILING: Duration = Duration::from_secs(300);
 const FOR_EVER: u32 = 1_000_000;

@@ -14,6 +14,7 @@ use http_body_util::BodyExt as _;
 use mainstay::http::RequestBodyConfig;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::stack::{Part, Stack};
+use test_support::{Events, MS, SECOND};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep};
@@ -21,7 +22,6 @@ use tower::ServiceExt as _;
 use tower::util::MapRequestLayer;
 
 use crate::status;
-use crate::support::{Events, MS, SECOND};
 
 const NEVER: Duration = Duration::from_secs(1_000_000);
 

@@ -14,10 +14,10 @@ use mainstay::retry::RetryLayer;
 use mainstay::stack::Stack;
 use mainstay::timeout::{Fixed, TimeoutLayer};
 use mainstay::{Kind, Rejection};
+use test_support::SECOND;
 use tower::{BoxError, ServiceBuilder, ServiceExt as _};
 use tower_http::{cors::CorsLayer, trace::TraceLayer};
 
-use crate::support::SECOND;
 use crate::{request, status};
 
 const TOKEN: [(&str, &str); 1] = [("authorization", "acme")];

@@ -8,9 +8,8 @@ use std::num::NonZeroU32;
 use mainstay::breaker::{BreakerConfig, BreakerLayer, State, Window};
 use mainstay::stack::{FunctionStack, Stack};
 use mainstay::{Error, Outcome, Ratio, classify};
+use test_support::SECOND;
 use tower::{Service, ServiceBuilder, ServiceExt as _};
-
-use crate::support::SECOND;
 
 fn is_busy(error: &io::Error) -> bool {
     error.kind() == ErrorKind::ResourceBusy

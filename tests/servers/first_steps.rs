@@ -11,11 +11,11 @@ use mainstay::coordination::LeaderElection;
 use mainstay::stack::{CallError, FunctionStack, Stack};
 use mainstay::trace::TraceContext;
 use mainstay::{Error, Rng};
+use test_support::SECOND;
 use tower::BoxError;
 use tracing::Instrument as _;
 
 use crate::growing_service::Runs;
-use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]
 async fn lock_is_held_from_try_campaign_until_resign() {

@@ -24,11 +24,11 @@ use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{self, ClientStack, FunctionStack, PerKeyLayer, SendWith as _, Stack};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Kind, Rejection};
+use test_support::{SECOND, refusing_address, stop_listening};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 use tower::{Layer as _, ServiceExt as _};
 
-use crate::support::{SECOND, refusing_address, stop_listening};
 use crate::{request, status};
 
 #[derive(Clone, Default)]

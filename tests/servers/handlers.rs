@@ -15,10 +15,10 @@ use mainstay::stack::Stack;
 use mainstay::trace::{TraceContext, TraceServerLayer};
 use mainstay::{Error, Executed, Kind, Rejection};
 use serde_json::json;
+use test_support::{Events, SECOND};
 use tokio::time::sleep;
 use tower::{BoxError, ServiceExt as _, service_fn};
 
-use crate::support::{Events, SECOND};
 use crate::{request, status};
 
 /// Sends ten bytes, one in each second.

@@ -10,9 +10,9 @@ use mainstay::idempotency::{
     By, ByMessageId, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig,
     SingleTenant, Unscoped,
 };
+use test_support::Events;
 
 use crate::status;
-use crate::support::Events;
 
 type Keys<Scope = By<SingleTenant>> =
     IdempotencyLayer<KeyHeader, RecordResponse, MemoryStore, Scope, RequestContext>;

@@ -9,10 +9,10 @@ use futures::future::join_all;
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::deadline::DeadlineServerConfig;
 use mainstay::stack::{Registry, Stack};
+use test_support::{MS, Metrics, SECOND, runtime};
 use tokio::runtime::Handle;
 use tower::ServiceExt as _;
 
-use crate::support::{MS, Metrics, SECOND, runtime};
 use crate::{page, request, send};
 
 const HALF_A_SECOND: (&str, &str) = ("x-request-timeout-ms", "500");

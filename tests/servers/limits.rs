@@ -11,10 +11,10 @@ use mainstay::http::ForwardedFor;
 use mainstay::rate::{Rate, RateConfig, RateLayer};
 use mainstay::stack::{Part, Registry, Stack};
 use serde_json::json;
+use test_support::{Events, MS, SECOND};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use crate::support::{Events, MS, SECOND};
 use crate::{bulkhead, page, request, send, status};
 
 fn routes() -> Router {

@@ -16,8 +16,6 @@ mod own_body;
 mod own_timeout;
 mod permits;
 mod retry_page;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod time_limits;
 mod untrusted_callers;
 mod uploads;

@@ -11,11 +11,10 @@ use http::{Method, Request, StatusCode, Version};
 use mainstay::http::route;
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{Registry, Stack};
+use test_support::SECOND;
 use tokio::time::sleep;
 use tower::ServiceExt as _;
 use tower::layer::util::Identity;
-
-use crate::support::SECOND;
 
 fn routes() -> Router {
     let upgrade = (StatusCode::SWITCHING_PROTOCOLS, [("connection", "upgrade")]);

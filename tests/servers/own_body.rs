@@ -16,10 +16,10 @@ use mainstay::stack::Stack;
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Executed, Kind, Rate, Rejection};
 use serde_json::{Value, json};
+use test_support::SECOND;
 use tower::{Layer as _, ServiceExt as _};
 
 use crate::request;
-use crate::support::SECOND;
 
 fn own_json(rejection: &Rejection) -> Json<Value> {
     Json(json!({ "error": rejection.kind().label() }))

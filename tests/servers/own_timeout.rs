@@ -8,10 +8,9 @@ use http::{Request, Response};
 use mainstay::breaker::BreakerConfig;
 use mainstay::stack::Stack;
 use mainstay::{Kind, StackError as _};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep, timeout};
 use tower::{ServiceExt as _, service_fn};
-
-use crate::support::{MS, SECOND};
 
 const OWN_TIMEOUT: Duration = Duration::from_secs(10);
 const HANG: Duration = Duration::from_secs(3600);

@@ -11,11 +11,11 @@ use futures::stream;
 use mainstay::bulkhead::{BulkheadConfig, BulkheadHandle, SharedPermit};
 use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer, UntilBodyEnd};
 use mainstay::stack::Stack;
+use test_support::{MS, SECOND};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tower::{ServiceExt as _, service_fn};
 
-use crate::support::{MS, SECOND};
 use crate::{bulkhead, request, send, status};
 
 const ONE_SECOND: (&str, &str) = ("x-request-timeout-ms", "1000");

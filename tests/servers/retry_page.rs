@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use mainstay::retry::{Nested, RetryConfig, RetryLayer};
 use mainstay::stack::{FunctionStack, Stack};
+use test_support::{MS, SECOND};
 use tokio::time::Instant;
 use tower::{Layer as _, ServiceBuilder, ServiceExt as _};
 
 use crate::growing_service::{Runs, get_request};
-use crate::support::{MS, SECOND};
 
 /// Returns the stack of "Wait for a service at start-up".
 fn waiting_stack() -> FunctionStack {

@@ -15,11 +15,11 @@ use mainstay::Deadline;
 use mainstay::breaker::BreakerConfig;
 use mainstay::deadline::DeadlineClientConfig;
 use mainstay::stack::{FunctionStack, Stack};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 use tower::{ServiceExt as _, service_fn};
 
 use crate::growing_service::Runs;
-use crate::support::{MS, SECOND};
 use crate::{request, status};
 
 const DEADLINE: &str = "x-request-timeout-ms";

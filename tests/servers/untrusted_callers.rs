@@ -16,10 +16,10 @@ use mainstay::deadline::{DeadlineServerConfig, Format};
 use mainstay::http::{DrainBodyLayer, route};
 use mainstay::stack::{Registry, Stack};
 use mainstay::timeout::TimeoutLayer;
+use test_support::{MS, SECOND};
 use tokio::time::sleep;
 use tower::{Layer as _, Service, ServiceExt as _};
 
-use crate::support::{MS, SECOND};
 use crate::{page, request, status};
 
 const CHUNKS: usize = 90;

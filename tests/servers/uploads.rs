@@ -10,10 +10,10 @@ use futures::future::join_all;
 use mainstay::Rng;
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::stack::Stack;
+use test_support::{MS, SECOND, few_of};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use crate::support::{MS, SECOND, few_of};
 use crate::{bulkhead, request, send};
 
 fn upload(takes: Duration) -> axum::extract::Request {

@@ -14,10 +14,9 @@ use mainstay::bulkhead::BulkheadConfig;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::stack::{FunctionStack, Outage as _, Stack};
 use mainstay::{Attempt, Executed};
+use test_support::{MS, SECOND};
 use tokio::time::sleep;
 use tower::{ServiceExt as _, service_fn};
-
-use crate::support::{MS, SECOND};
 
 fn request() -> Request<String> {
     Request::post("/").body(String::new()).unwrap()

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use crate::support::{MS, NS, few_of, rejection, short_or};
 use futures::StreamExt as _;
 use http::{Request, Response};
 use mainstay::breaker::{BreakerConfig, BreakerHandle, BreakerLayer};
@@ -13,6 +12,7 @@ use mainstay::quota::{QuotaLayer, Rate};
 use mainstay::retry::{RetryConfig, RetryLayer, Stop, TokenBudget, TokenConfig};
 use mainstay::stack::{HttpClient, Part, Preset, Registry, Stack, StackBuilder, StackHandle};
 use mainstay::{Error, Executed, Kind, Rejection, Rng, StackError};
+use test_support::{MS, NS, few_of, rejection, short_or};
 use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceBuilder, ServiceExt as _, service_fn};

@@ -9,10 +9,9 @@ use mainstay::Rate;
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::quota::QuotaLayer;
 use mainstay::stack::{Preset, Stack};
+use test_support::{Events, MS, SECOND};
 use tokio::time::{advance, sleep, timeout};
 use tower::{ServiceExt as _, service_fn};
-
-use crate::support::{Events, MS, SECOND};
 
 const WARNING: &str = "calls that are not polled";
 const MINUTE: Duration = Duration::from_secs(60);

@@ -14,10 +14,10 @@ use mainstay::retry::RetryConfig;
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{Registry, Stack};
 use mainstay::{ConfigError, Ratio};
+use test_support::{Events, SECOND};
 use tower::BoxError;
 
 use crate::file::Folder;
-use crate::support::{Events, SECOND};
 
 #[track_caller]
 fn assert_ends<T>(result: Result<T, ConfigError>, others: &str) {

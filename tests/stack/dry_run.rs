@@ -12,12 +12,12 @@ use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer, SharedPermit};
 use mainstay::rate::{Rate, RateConfig, RateLayer};
 use mainstay::stack::{ByHost, PartConfig, PerKeyLayer, Preset, Registry, Stack};
 use mainstay::{Kind, StackError as _};
+use test_support::{Events, MS, Metrics, SECOND, rejection};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer as _, Service, ServiceExt as _, service_fn};
 use tracing::Level;
 
 use crate::file::{Folder, settings};
-use crate::support::{Events, MS, Metrics, SECOND, rejection};
 
 const OPEN: Duration = Duration::from_secs(100);
 

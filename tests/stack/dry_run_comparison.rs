@@ -9,12 +9,11 @@ use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::rate::{RateConfig, RateKey, RateLayer};
 use mainstay::{Priority, Ratio, Rng, StackError as _};
+use test_support::{Events, MS, Metrics, rounds, seeds, short_or};
 use tokio::time::{Instant, advance};
 use tower::util::BoxCloneService;
 use tower::{BoxError, Layer as _, Service, ServiceExt as _, service_fn};
 use tracing::Level;
-
-use crate::support::{Events, MS, Metrics, rounds, seeds, short_or};
 
 #[derive(Clone, Copy, Debug)]
 struct Call {

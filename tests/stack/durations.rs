@@ -9,10 +9,9 @@ use http::{Request, Response};
 use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
 use metrics_exporter_prometheus::PrometheusBuilder;
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 use tower::{Service, ServiceExt as _, service_fn};
-
-use crate::support::{MS, SECOND};
 
 const BUCKETS: [f64; 4] = [0.01, 0.1, 1.0, 10.0];
 

@@ -15,12 +15,12 @@ use mainstay::retry::RetryConfig;
 use mainstay::stack::{PartConfig, PerKeyLayer, Preset, Registry, Stack, StackHandle};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
+use test_support::short_or;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::file::{Folder, settings};
 use crate::file_generated::{parse, tables};
 use crate::file_sample::{stacks, with_all_defaults};
-use crate::support::short_or;
 
 /// Each setting, the test that shows its effect, and a value that is not its default. A value
 /// that needs other settings is followed by them: `5, max_wait = "1s"`.

@@ -8,11 +8,11 @@ use metrics::Unit;
 use metrics_util::debugging::DebuggingRecorder;
 use serde::Deserialize as _;
 use serde_json::json;
+use test_support::Events;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 use crate::file_sample::stacks;
 use crate::layers::once;
-use crate::support::Events;
 
 /// Returns the layer handles of the sample's stacks.
 fn parts() -> Vec<Part> {

@@ -6,13 +6,13 @@ use mainstay::breaker::BreakerConfig;
 use mainstay::deadline::DeadlineServerConfig;
 use mainstay::retry::{Resend, RetryConfig};
 use mainstay::stack::{Part, PartConfig, Registry, Stack, StackHandle};
+use test_support::Events;
 
 use crate::defaults::value;
 use crate::file::Folder;
 use crate::file_late::warnings;
 use crate::file_sample::stacks;
 use crate::file_sources::client;
-use crate::support::Events;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use mainstay::stack::{Registry, Stack};
 use mainstay::trace::TraceServerLayer;
 use serde_json::json;
+use test_support::{Events, Metrics};
 use tokio::time::sleep;
 use tracing::Level;
 
 use crate::defaults::value;
 use crate::file::Folder;
 use crate::file_sources::client;
-use crate::support::{Events, Metrics};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -10,10 +10,10 @@ use mainstay::breaker::State;
 use mainstay::retry::{ConcurrencyBudget, RetryConfig};
 use mainstay::stack::{Part, PerKeyLayer, Registry, Stack, StackHandle};
 use mainstay::{Attempt, Rng};
+use test_support::rounds;
 use tower::{BoxError, Layer as _, Service, ServiceExt as _};
 
 use crate::file::Folder;
-use crate::support::rounds;
 
 /// Settings with which no call fails. Only the last one is always rejected.
 const CHOICES: &[(&str, &[&str; 2])] = &[

@@ -8,11 +8,11 @@ use mainstay::bulkhead::BulkheadConfig;
 use mainstay::stack::{Registry, Stack, StackHandle};
 use mainstay::timeout::TimeoutLayer;
 use serde_json::{Value, json};
+use test_support::Events;
 use tokio::time::sleep;
 
 use crate::defaults::value;
 use crate::file::Folder;
-use crate::support::Events;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -6,11 +6,11 @@ use std::time::Duration;
 use mainstay::stack::{Registry, Stack, StackHandle};
 use mainstay::timeout::TimeoutConfig;
 use metrics_util::debugging::{DebugValue, DebuggingRecorder, Snapshotter};
+use test_support::{Events, Metrics};
 use tokio::time::sleep;
 
 use crate::file::{Folder, settings};
 use crate::file_late::warnings;
-use crate::support::{Events, Metrics};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -4,11 +4,11 @@ use std::convert::Infallible;
 
 use http::{Request, Response};
 use mainstay::stack::{FileWatch, FunctionStack, PerKeyLayer, Registry, Stack};
+use test_support::{Events, runtime};
 use tokio::runtime::Runtime;
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use crate::file::Folder;
-use crate::support::{Events, runtime};
 
 struct App {
     events: Events,

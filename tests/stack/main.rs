@@ -1,8 +1,5 @@
 //! Stacks from the builder, the registry and per-key stacks, and their settings from a file.
 
-#[path = "../support/mod.rs"]
-pub mod support;
-
 mod advice;
 mod batch_mode;
 mod batch_stalls;

@@ -17,11 +17,11 @@ use mainstay::error;
 use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer};
 use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::stack::Stack;
+use test_support::{Events, SECOND};
 use tokio::time::Instant;
 use tower::{BoxError, Layer as _, Service as _, ServiceExt as _, service_fn};
 
 use crate::defaults::value;
-use crate::support::{Events, SECOND};
 
 #[tokio::test(start_paused = true)]
 async fn first_frame_may_take_as_long_as_a_pause() -> Result<(), BoxError> {

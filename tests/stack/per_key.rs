@@ -4,13 +4,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::support::short_or;
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use mainstay::breaker::{BreakerConfig, BreakerHandle, State};
 use mainstay::stack::{ByHost, Part, PerKeyLayer, Stack};
 use mainstay::timeout::TimeoutConfig;
 use mainstay::{Kind, Rejection, StackError};
+use test_support::short_or;
 use tower::{BoxError, Layer, Service, ServiceExt};
 
 fn to(host: &str) -> Request<String> {

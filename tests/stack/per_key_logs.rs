@@ -8,11 +8,11 @@ use mainstay::quota::{QuotaConfig, QuotaLayer, Rate};
 use mainstay::stack::{Part, PerKeyLayer, Registry, Stack, StackHandle};
 use mainstay::timeout::TimeoutConfig;
 use serde_json::json;
+use test_support::{Events, SECOND};
 use tower::{Layer as _, ServiceExt as _};
 use tracing::Level;
 
 use crate::file::Folder;
-use crate::support::{Events, SECOND};
 
 const HOSTS: [&str; 3] = ["alpha", "beta", "reports"];
 

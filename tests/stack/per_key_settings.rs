@@ -10,11 +10,11 @@ use mainstay::retry::RetryConfig;
 use mainstay::stack::{Part, PerKeyLayer, Registry, Stack, StackHandle};
 use mainstay::timeout::TimeoutConfig;
 use serde_json::{Value, json};
+use test_support::short_or;
 use tower::{Layer as _, ServiceExt as _};
 
 use crate::defaults::value;
 use crate::file::settings;
-use crate::support::short_or;
 
 const SECOND: Duration = Duration::from_secs(1);
 

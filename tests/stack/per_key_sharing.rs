@@ -6,10 +6,9 @@ use http::{Request, Response};
 use mainstay::quota::{QuotaConfig, QuotaHandle, QuotaLayer, Rate};
 use mainstay::stack::{ByHost, PerKeyLayer, Registry, Stack, StackHandle};
 use serde_json::json;
+use test_support::{Events, SECOND};
 use tokio::time::sleep;
 use tower::{Layer as _, ServiceExt as _};
-
-use crate::support::{Events, SECOND};
 
 /// Stacks for at most two hosts, with one quota.
 struct Hooks<F> {

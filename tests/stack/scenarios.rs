@@ -12,11 +12,10 @@ use mainstay::breaker::BreakerConfig;
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::stack::Stack;
 use mainstay::{Error, Kind, Ratio, Rng, StackError as _};
+use test_support::{MS, SECOND, rounds, short_or};
 use tokio::time::{Instant, sleep, timeout};
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt as _, service_fn};
-
-use crate::support::{MS, SECOND, rounds, short_or};
 
 /// Longer than every timeout of these tests.
 const HANG: Duration = Duration::from_secs(3600);

@@ -5,12 +5,12 @@ use mainstay::context::{Carrier, Field};
 use mainstay::stack::{Registry, Stack};
 use mainstay::switch::Switch;
 use mainstay::trace::TraceContext;
+use test_support::{Events, rejection};
 use tower::{BoxError, ServiceExt as _, service_fn};
 use tracing::Level;
 
 use crate::defaults::value;
 use crate::file::Folder;
-use crate::support::{Events, rejection};
 
 #[tokio::test(start_paused = true)]
 async fn breaker_of_a_handle_is_that_of_its_calls() -> Result<(), BoxError> {

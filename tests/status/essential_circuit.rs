@@ -8,10 +8,10 @@ use std::time::Duration;
 use mainstay::breaker::BreakerConfig;
 use mainstay::stack::{FunctionStack, Registry, Stack};
 use mainstay::status::Health;
+use test_support::{MS, Manner, SECOND, few_of};
 use tokio::time::{Instant, sleep};
 
 use crate::reader::Reader;
-use crate::support::{MS, Manner, SECOND, few_of};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

@@ -13,5 +13,3 @@ mod recent;
 mod server;
 mod shutdown;
 mod stream;
-#[path = "../support/mod.rs"]
-pub mod support;

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Runs a build command, and returns its JSON messages.
-pub(crate) fn messages(arguments: &[&str]) -> Vec<Value> {
+pub fn messages(arguments: &[&str]) -> Vec<Value> {
     // Cargo has set these for this test. The build script of ring would run again if it saw them.
     let inherited = env::vars_os().filter(|(name, _)| {
         let name = name.to_string_lossy();

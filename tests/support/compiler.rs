@@ -3,8 +3,6 @@
 //! A new compiler may change the layout of a type, or the allocations inside `std`. So the figures
 //! are exact only with `MAINSTAY_EXACT=1`, which `.ci/run` sets for the compiler that CI pins.
 
-#![expect(clippy::missing_panics_doc, reason = "only tests call these functions")]
-
 use std::env::var_os;
 
 /// Returns true if the compiler is the one that CI pins.

@@ -8,16 +8,16 @@ use hyper_util::rt::TokioIo;
 use tokio::io::DuplexStream;
 use tonic::transport::{Channel, Endpoint};
 
-pub(crate) type Incoming = BoxStream<'static, Result<DuplexStream, Infallible>>;
+pub type Incoming = BoxStream<'static, Result<DuplexStream, Infallible>>;
 
 /// Creates both ends of an in-process connection: a channel, and the incoming connections for a
 /// server.
-pub(crate) fn connection() -> (Channel, Incoming) {
+pub fn connection() -> (Channel, Incoming) {
     connection_to(Endpoint::from_static("http://kit"))
 }
 
 /// Like [`connection`], with the settings of `endpoint`.
-pub(crate) fn connection_to(endpoint: Endpoint) -> (Channel, Incoming) {
+pub fn connection_to(endpoint: Endpoint) -> (Channel, Incoming) {
     let (near, far) = tokio::io::duplex(64 * 1024);
     let mut near = Some(TokioIo::new(near));
     let connect = tower::service_fn(move |_: http::Uri| {

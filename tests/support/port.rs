@@ -1,7 +1,5 @@
 //! Local ports that refuse connections.
 
-#![expect(clippy::missing_panics_doc, reason = "only tests call these functions")]
-
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::LazyLock;
 

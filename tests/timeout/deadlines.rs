@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use mainstay::test_util::Act;
 use mainstay::{Deadline, Executed, Kind};
+use test_support::{SECOND, rejection};
 use tokio::time::{Instant, advance};
 use tower::{Service, ServiceExt};
 
 use super::{call, over_probe};
-use crate::support::{SECOND, rejection};
 
 #[tokio::test(start_paused = true)]
 async fn earlier_of_limit_and_deadline_ends_call() {

@@ -7,11 +7,11 @@ use futures::executor::block_on;
 use mainstay::error;
 use mainstay::test_util::{Act, Probe, Token};
 use mainstay::timeout::{Limit, TimeoutConfig, TimeoutLayer};
+use test_support::{NS, SECOND, rejection};
 use tokio::time::Instant;
 use tower::{Layer, Service, ServiceBuilder, ServiceExt};
 
 use super::{call, hanging, layer, over_probe};
-use crate::support::{NS, SECOND, rejection};
 
 #[tokio::test(start_paused = true)]
 async fn limit_can_depend_on_request() {

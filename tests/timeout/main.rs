@@ -4,8 +4,6 @@ mod deadlines;
 mod limits;
 mod metrics;
 mod outcomes;
-#[path = "../support/mod.rs"]
-pub mod support;
 
 use std::convert::Infallible;
 use std::time::Duration;

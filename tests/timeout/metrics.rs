@@ -8,9 +8,8 @@ use futures::FutureExt;
 use mainstay::test_util::{Act, Stepper, Watch};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Deadline, Error, Name};
+use test_support::{Metrics, SECOND, rejection};
 use tower::{Layer, Service, ServiceExt};
-
-use crate::support::{Metrics, SECOND, rejection};
 
 use super::{CallResult, OverProbe, call, hanging, over_probe};
 

@@ -11,11 +11,11 @@ use futures::FutureExt;
 use futures::executor::block_on;
 use mainstay::test_util::{Act, Readiness, Stepper};
 use mainstay::{Error, Executed, Kind, Rejection, StackError};
+use test_support::{SECOND, rejection};
 use tokio::time::{Instant, advance, sleep};
 use tower::{Layer, Service, ServiceExt, service_fn};
 
 use super::{call, layer, over_probe};
-use crate::support::{SECOND, rejection};
 
 #[test]
 fn immediate_response_needs_no_tokio_runtime() {

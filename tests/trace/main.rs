@@ -9,7 +9,5 @@ mod random_flag;
 mod sampling;
 mod scope;
 mod server;
-#[path = "../support/mod.rs"]
-pub mod support;
 mod telemetry;
 mod values;

@@ -13,13 +13,13 @@ use mainstay::retry::{ByClone, RetryConfig};
 use mainstay::stack::{CallError, PlainClient, StackLayer};
 use mainstay::{Rejection, Rng};
 use reqwest_middleware::{ClientBuilder, Error, Middleware, Next};
+use test_support::refusing_address;
 use tokio::runtime::Runtime;
 use tower::layer::layer_fn;
 use tower::{BoxError, ServiceExt, service_fn};
 
 use crate::lab::stacks::{LIMIT, RECOMMENDED, Stack};
 use crate::lab::{self, Remote, Request, Response};
-use crate::port::refusing_address;
 use crate::{FEWER_SUCCESSES, named, one_in, table};
 
 /// Starts a stack with the settings and the random numbers of the lab's recommended client.

@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::amounts::{is_thorough, short_or};
+use test_support::{is_thorough, short_or};
+
 use crate::generated::clients::{
     ADAPTIVE, BARE, Client, HEDGE, NO_RETRY_OF_TIMEOUTS, QUOTA, RECOMMENDED, THROTTLE,
 };

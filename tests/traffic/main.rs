@@ -10,8 +10,6 @@
 //!
 //! `-- --nocapture` prints the results.
 
-#[path = "../support/amounts.rs"]
-pub mod amounts;
 mod entries;
 mod fallback;
 mod fixed_order;
@@ -22,13 +20,12 @@ mod lab;
 mod limits;
 mod optional;
 mod outages;
-#[path = "../support/port.rs"]
-pub mod port;
 mod routes;
 
 use std::fmt::Write as _;
 
-use amounts::{is_thorough, short_or};
+use test_support::{is_thorough, short_or};
+
 use lab::stacks::{self, Stack};
 use lab::{Report, Scenario};
 

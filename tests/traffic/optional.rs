@@ -9,9 +9,9 @@ use mainstay::hedge::HedgeConfig;
 use mainstay::quota::{QuotaConfig, QuotaLayer, Rate};
 use mainstay::stack::{PartConfig, PerKeyLayer};
 use mainstay::throttle::ThrottleConfig;
+use test_support::short_or;
 use tower::{Layer, ServiceExt};
 
-use crate::amounts::short_or;
 use crate::lab::stacks::{RECOMMENDED, Stack};
 use crate::lab::{self, ReceivedRequest, Remote, Reply, Report, Request, Scenario, ms};
 use crate::{FEWER_SUCCESSES, LATER_RECOVERY, compare, one_in, table};

@@ -8,11 +8,11 @@ use std::time::Duration;
 use http::{Request, Response, StatusCode};
 use mainstay::Rng;
 use mainstay::stack::Stack;
+use test_support::{few_of, rounds, short_or};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tower::{BoxError, ServiceExt as _, service_fn};
 
-use crate::amounts::{few_of, rounds, short_or};
 use crate::generated::rng::SplitMix;
 use crate::lab::{in_parallel, in_virtual_time};
 

@@ -6,8 +6,6 @@ mod fixtures;
 mod hyper;
 mod hyper_util;
 mod pings;
-#[path = "../support/port.rs"]
-pub mod port;
 mod reqwest;
 mod server;
 #[cfg(target_os = "linux")]

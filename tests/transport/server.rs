@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use crate::port::refusing_address;
+use test_support::refusing_address;
 
 /// Calls `each` with every connection, in a separate thread.
 pub(crate) fn serve(each: impl Fn(TcpStream) + Send + Sync + 'static) -> String {

@@ -8,12 +8,12 @@ use futures::executor::block_on;
 use mainstay::http::route;
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{Registry, Stack};
+use test_support::{Events, SECOND, passes_in_own_process};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::fixtures::{Once, alone, assert_silent, assert_warned, keyed, once, send};
-use crate::support::{Events, SECOND, passes_in_own_process};
 
 const TEXTS: &[&str] = &[
     "was stopped before its end",

@@ -8,11 +8,11 @@ use mainstay::coordination::{
     NodeId, QuorumConfig, QuorumLease, Term, Timing, TimingConfig, TokioClock,
 };
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
+use test_support::{Events, MS, SECOND};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::fixtures::{assert_silent, assert_warned};
-use crate::support::{Events, MS, SECOND};
 
 const BLOCKED: &[&str] = &["a job cannot run", "name=billing", "tokio::join!"];
 

@@ -10,10 +10,9 @@ use mainstay::http::{KeyHeader, RecordResponse, RequestContext};
 use mainstay::idempotency::{
     By, IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig, SingleTenant,
 };
+use test_support::Events;
 use tokio::sync::{Mutex, MutexGuard};
 use tower::ServiceExt as _;
-
-use crate::support::Events;
 
 /// Asserts that there is exactly one warning, and that it has all these texts.
 #[track_caller]

@@ -11,10 +11,10 @@ use http_body_util::{BodyExt as _, Empty};
 use mainstay::grpc;
 use mainstay::http::route;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, release_key};
+use test_support::Events;
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{alone, assert_silent, assert_warned, keyed, once, send, store};
-use crate::support::Events;
 
 const TEXTS: &[&str] = &[
     "replays skip this authentication",

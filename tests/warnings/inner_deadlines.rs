@@ -13,12 +13,12 @@ use mainstay::deadline::{DeadlineServerConfig, DeadlineServerLayer};
 use mainstay::http::route;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer};
 use mainstay::stack::Stack;
+use test_support::Events;
 use tower::{ServiceExt as _, service_fn};
 
 use crate::fixtures::{
     alone, assert_silent, assert_warned, in_another_task, keyed, once, send, store,
 };
-use crate::support::Events;
 
 const WARNING: &[&str] = &["can cancel a handler", "name=billing", "without_deadline()"];
 

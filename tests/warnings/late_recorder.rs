@@ -13,13 +13,13 @@ use metrics::{
     Counter, CounterFn, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
 use metrics_exporter_prometheus::PrometheusBuilder;
+use test_support::{Events, SECOND, runtime};
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer as _, Service as _, ServiceExt as _, service_fn};
 
 use crate::fixtures::{assert_silent, assert_warned, send};
-use crate::support::{Events, SECOND, runtime};
 
 const TEXTS: &[&str] = &["created before the metrics recorder", "name=early"];
 

@@ -5,9 +5,9 @@ use axum::routing::post;
 use axum::{Extension, Router};
 use mainstay::http::route;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer};
+use test_support::Events;
 
 use crate::fixtures::{alone, assert_silent, assert_warned, keyed, send, store};
-use crate::support::Events;
 
 #[tokio::test(start_paused = true)]
 async fn scope_that_finds_no_user_warns_once_of_the_order() {

@@ -38,8 +38,6 @@ mod recovery;
 mod scenario;
 mod sim;
 mod stat;
-#[allow(dead_code, reason = "the tests use the rest")]
-mod support;
 mod table;
 mod traffic;
 mod virtual_clock;

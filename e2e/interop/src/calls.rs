@@ -19,12 +19,11 @@ use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::trace::{TraceClientLayer, Writer};
 use mainstay::{Error, error};
 use serde::{Deserialize, Serialize};
+use test_support::tonic_fixtures::{KitClient, answered, read};
 use tokio::time::{Instant, sleep};
 use tonic::body::Body;
 use tonic::transport::Endpoint;
 use tower::{BoxError, Service as _, ServiceBuilder, ServiceExt as _};
-
-use crate::tonic_fixtures::{KitClient, answered, read};
 
 /// Calls through one stack, one after another.
 #[derive(Debug, Deserialize)]

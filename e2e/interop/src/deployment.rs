@@ -12,6 +12,7 @@ use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
 use serde_json::json;
+use test_support::tonic_fixtures::{Kit, one};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 use tonic::transport::Server;
@@ -19,7 +20,6 @@ use tonic::transport::server::TcpIncoming;
 use tower::BoxError;
 
 use crate::input_closed;
-use crate::tonic_fixtures::{Kit, one};
 
 /// The balancer needs 200 ms to remove an instance.
 const NOTICE: Duration = Duration::from_secs(1);

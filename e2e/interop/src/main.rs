@@ -10,9 +10,6 @@ mod deployment;
 mod older_tracer;
 mod proxy;
 mod rpc;
-#[expect(dead_code, reason = "no call here has a stream of replies")]
-#[path = "../../tonic_fixtures/mod.rs"]
-mod tonic_fixtures;
 mod web;
 mod work;
 

@@ -12,6 +12,7 @@ use mainstay::http::ReadBody;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::trace::TraceServerLayer;
+use test_support::tonic_fixtures::{Kit, one};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::Request;
@@ -20,7 +21,6 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tower::{BoxError, ServiceBuilder};
 
-use crate::tonic_fixtures::{Kit, one};
 use crate::work::Work;
 
 pub(crate) async fn serve() -> Result<SocketAddr, BoxError> {

@@ -5,9 +5,6 @@
 mod axum_app;
 mod plan;
 mod tonic_app;
-#[expect(dead_code, reason = "only unary calls are made here")]
-#[path = "../../tonic_fixtures/mod.rs"]
-mod tonic_fixtures;
 
 use std::time::Duration;
 

@@ -11,6 +11,7 @@ use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer};
 use mainstay::rate::RateLayer;
 use mainstay::stack::Stack;
 use mainstay::{Rate, error};
+use test_support::tonic_fixtures::{Kit, KitClient, one};
 use tonic::body::Body;
 use tonic::service::interceptor::InterceptedService;
 use tonic::service::{LayerExt as _, Routes};
@@ -25,7 +26,6 @@ use tower_http::compression::CompressionLayer;
 use tower_http::cors::CorsLayer;
 
 use crate::plan::{Effects, Form, Keys, Limit, Place, Plan, Step, store};
-use crate::tonic_fixtures::{Kit, KitClient, one};
 
 type Boxed = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 

@@ -1,8 +1,5 @@
 //! Settings from a key, while values are wrong and while etcd and its connections fail.
 
-#[path = "../../../tests/support/events.rs"]
-#[expect(clippy::missing_panics_doc, reason = "only tests use this module")]
-pub mod events;
 #[path = "fleet/files.rs"]
 mod files;
 pub mod support;
@@ -20,13 +17,13 @@ use mainstay_store_tests::{
     Command, Distance, Proxy, Route, Stopwatch, Weather, free_port, program, rounds,
 };
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use test_support::Events;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::TcpListener;
 use tokio::process::{Child, ChildStdout};
 use tokio::runtime::Builder;
 use tokio::time::{Instant, sleep, timeout};
 
-use events::Events;
 use support::{Member, cluster, cluster_with, connect, eventually, start};
 
 const KEY: &str = "mainstay/settings/shop";

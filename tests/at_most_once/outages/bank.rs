@@ -17,6 +17,8 @@ use mainstay::http::ReadBody;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use mainstay::retry::{Jitter, RetryConfig};
 use mainstay::stack::{Outage as _, Stack, TonicChannel};
+use test_support::tonic_fixtures::{Kit, KitClient, one};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 use tonic::body::Body;
@@ -25,8 +27,6 @@ use tower::{Service, ServiceExt as _, service_fn};
 
 use super::case::{Caller, Case, Fault, Keys, Layers, Protocol};
 use super::proxy::proxy;
-use crate::support::{MS, SECOND};
-use crate::tonic_fixtures::{Kit, KitClient, one};
 
 const PAY: &str = "/kit.Kit/Pay";
 

@@ -7,8 +7,7 @@ use std::time::Duration;
 use mainstay::Rng;
 use mainstay::breaker::BreakerConfig;
 use mainstay::bulkhead::BulkheadConfig;
-
-use crate::support::{MS, SECOND};
+use test_support::{MS, SECOND};
 
 /// Any consecutive seeds of this number have each combination of the enums below, with and without
 /// idempotency keys.

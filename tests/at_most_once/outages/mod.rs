@@ -6,9 +6,9 @@ mod proxy;
 mod shop;
 
 use mainstay::breaker::State;
+use test_support::{MS, SECOND, rounds, runtime, seeds, short_or};
 use tokio::time::{sleep, timeout};
 
-use crate::support::{MS, SECOND, rounds, runtime, seeds, short_or};
 use bank::Bank;
 use case::{
     Breaker, COMBINATIONS, Caller, Case, Fault, Keys, Layers, PROXY_COMBINATIONS, Protocol,

@@ -13,6 +13,7 @@ use mainstay::breaker::{BreakerLayer, State};
 use mainstay::http::ByStatus;
 use mainstay::stack::{ClientStack, SendWith as _, Stack};
 use mainstay::{Classify as _, Outcome};
+use test_support::{MS, SECOND, few_of};
 use tokio::net::TcpListener;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
@@ -21,7 +22,6 @@ use tower::{Service, ServiceExt as _, service_fn};
 use super::bank::Bank;
 use super::case::{Breaker, Caller, Case, Fault, Keys, Layers, Protocol};
 use super::minute_of;
-use crate::support::{MS, SECOND, few_of};
 
 /// Passes each request to `server`, and once more after a server error.
 pub(super) fn proxy<S, B, R>(server: S) -> BoxCloneSyncService<Request<B>, Response<R>, Infallible>

@@ -9,13 +9,13 @@ use axum::routing::get;
 use futures::future::join_all;
 use http::Request;
 use mainstay::stack::Stack;
+use test_support::{MS, SECOND};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt as _;
 
 use super::bank::Client;
 use super::case::{Caller, Case};
-use crate::support::{MS, SECOND};
 
 /// A case ends after this many orders that were placed after the recovery.
 const LATE_ORDERS: usize = 40;

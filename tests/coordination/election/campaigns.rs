@@ -9,11 +9,11 @@ use mainstay::coordination::{
     Term, TokioClock,
 };
 use mainstay::test_util::drop_at_every_poll;
+use test_support::{MS, SECOND};
 use tokio::task::yield_now;
 use tokio::time::{Instant, advance, sleep, timeout};
 
 use super::fixtures::{Behavior, GRAIN, Op, election, settle, state_name, timing};
-use crate::support::{MS, SECOND};
 
 #[tokio::test(start_paused = true)]
 async fn elected_node_leads_until_guard_is_dropped() {

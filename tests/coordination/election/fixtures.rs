@@ -10,12 +10,12 @@ use mainstay::coordination::{
     AcquireError, Clock, ElectionConfig, FencingToken, LeaderElection, Leadership, LeaseStore,
     Moment, NodeId, RenewError, Safety, Timing, TimingConfig, TokioClock,
 };
+use test_support::{MS, SECOND};
 use tokio::sync::Notify;
 use tokio::task::consume_budget;
 use tokio::time::{Instant, sleep};
 
 use crate::fixtures::token;
-use crate::support::{MS, SECOND};
 
 /// tokio's timers have a resolution of one millisecond, and two of them may run in sequence.
 pub(crate) const GRAIN: Duration = Duration::from_millis(2);

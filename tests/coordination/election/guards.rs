@@ -7,11 +7,11 @@ use std::time::Duration;
 use allocation_counter::measure;
 use futures::FutureExt as _;
 use mainstay::coordination::{BootClock, ElectionConfig, LeaderElection, Resigned, Term};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::fixtures::{Behavior, GRAIN, LeaseServer, Op, election, settle};
 use crate::fixtures::token;
-use crate::support::{MS, SECOND};
 
 #[tokio::test(start_paused = true)]
 async fn resign_drops_work_and_then_releases_lease() {

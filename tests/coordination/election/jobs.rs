@@ -10,11 +10,11 @@ use futures::future::join_all;
 use mainstay::coordination::{
     CampaignError, ElectionConfig, LeaderElection, Resigned, TokioClock, Unsealed,
 };
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::fixtures::{Behavior, GRAIN, LeaseServer, Op, election, settle};
 use crate::fixtures::token;
-use crate::support::{MS, SECOND};
 
 const HOLD: Duration = Duration::from_secs(30);
 

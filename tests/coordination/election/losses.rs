@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use mainstay::coordination::{ElectionConfig, LeaderElection, LocalNode};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
+use test_support::{Events, MS, SECOND, runtime};
 use tokio::time::{advance, sleep};
 
 use super::fixtures::{Behavior, LeaseServer, Op, election, settle};
 use crate::fixtures::{SkewedClock, only_loss};
-use crate::support::{Events, MS, SECOND, runtime};
 
 const EXPIRED: &str = "term 1 expired: its lease of 2s was not renewed in time";
 

@@ -9,11 +9,11 @@ use mainstay::Rng;
 use mainstay::coordination::{
     ElectionConfig, FencingToken, LeaderElection, Term, TokioClock, Unsealed,
 };
+use test_support::{MS, SECOND, rounds, runtime, seeds};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::fixtures::{Behavior, LeaseServer};
 use crate::fixtures::SkewedClock;
-use crate::support::{MS, SECOND, rounds, runtime, seeds};
 
 const RUNS: u64 = 100;
 const NODES: u32 = 3;

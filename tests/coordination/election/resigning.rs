@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use mainstay::coordination::{LeaderElection, LocalNode, Resigned};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
 
 use super::fixtures::settle;
-use crate::support::{MS, SECOND};
 
 /// Tries the lock as soon as it is woken, as a task on another thread can.
 struct EagerCandidate {

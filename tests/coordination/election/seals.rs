@@ -9,11 +9,11 @@ use mainstay::coordination::{
     CampaignError, ElectionConfig, FencingGate, FencingToken, LeaderElection, Seal, TokioClock,
     Unsealed,
 };
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::fixtures::{Behavior, GRAIN, LeaseServer, Op, changes, settle, state_name};
 use crate::fixtures::token;
-use crate::support::{MS, SECOND};
 
 #[derive(Clone, Copy, Debug)]
 enum SealResult {

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use mainstay::coordination::LeaderElection;
+use test_support::{Events, MS, SECOND};
 use tokio::time::{Instant, advance, sleep};
 
 use super::fixtures::{Behavior, election, settle};
-use crate::support::{Events, MS, SECOND};
 
 const WARNING: &str = "the executor was blocked";
 

@@ -6,10 +6,10 @@ use futures::FutureExt as _;
 use mainstay::coordination::{
     CampaignError, ElectionConfig, FencingToken, LeaderElection, Resigned, TokioClock, Unsealed,
 };
+use test_support::{MS, SECOND, rounds, runtime};
 use tokio::time::{sleep, timeout};
 
 use super::fixtures::{Behavior, GRAIN, LeaseServer, changes, election, settle, state_name};
-use crate::support::{MS, SECOND, rounds, runtime};
 
 #[test]
 fn missing_runtime_is_error_and_drops_store() {

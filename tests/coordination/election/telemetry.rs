@@ -1,10 +1,10 @@
 //! The metrics and the warnings of an election.
 
 use mainstay::coordination::{ElectionConfig, FencingToken, LeaderElection, TokioClock, Unsealed};
+use test_support::{Events, Metrics, SECOND};
 use tokio::time::sleep;
 
 use super::fixtures::{Behavior, LeaseServer, settle};
-use crate::support::{Events, Metrics, SECOND};
 
 /// The metrics of the election `billing`.
 struct Recorded(Metrics);

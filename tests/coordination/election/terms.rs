@@ -4,13 +4,13 @@ use std::future::pending;
 use std::time::Duration;
 
 use mainstay::coordination::{ElectionConfig, LeaderElection, LeaseGuard, ManualClock};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, advance, sleep};
 
 use super::fixtures::{
     Behavior, GRAIN, LeaseServer, Op, changes, election, settle, state_name, timing,
 };
 use crate::fixtures::SkewedClock;
-use crate::support::{MS, SECOND};
 
 /// Returns the time from `start` until work under the term is dropped.
 async fn ends(guard: &LeaseGuard, start: Instant) -> Duration {

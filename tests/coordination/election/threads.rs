@@ -11,10 +11,10 @@ use mainstay::coordination::{
     AcquireError, Clock, ElectionConfig, FencingToken, LeaderElection, LeaseStore, ManualClock,
     RenewError, Resigned, Safety, Timing, TimingConfig,
 };
+use test_support::MS;
 
 use super::fixtures::state_name;
 use crate::fixtures::token;
-use crate::support::MS;
 
 /// A ttl of 12 ms, of which the last 3 are the margin. The driver wakes every few milliseconds of
 /// real time.

@@ -5,11 +5,11 @@ use std::pin::pin;
 
 use futures::{FutureExt as _, poll};
 use mainstay::coordination::{CampaignError, LeaderElection};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, advance, interval, sleep, timeout, timeout_at};
 
 use super::fixtures::{Behavior, GRAIN, LeaseServer, election, settle, timing};
 use crate::fixtures::token;
-use crate::support::{MS, SECOND};
 
 fn with_slow_release() -> (LeaderElection, LeaseServer) {
     let (election, server) = election();

@@ -3,11 +3,11 @@
 use std::future::pending;
 
 use mainstay::coordination::{ElectionConfig, FencingToken, LeaderElection, LocalNode, TokioClock};
+use test_support::{MS, Metrics, SECOND, runtime};
 use tokio::time::sleep;
 
 use super::fixtures::{Behavior, LeaseServer, Op, election};
 use crate::fixtures::SkewedClock;
-use crate::support::{MS, Metrics, SECOND, runtime};
 
 #[track_caller]
 fn assert_failed(metrics: &Metrics, expected: u32) {

@@ -9,11 +9,11 @@ use mainstay::coordination::{
 };
 use mainstay::test_util::{Probe, Token};
 use mainstay::{Executed, Kind, error};
+use test_support::rejection;
 use tower::{BoxError, Layer, ServiceBuilder, ServiceExt};
 
 use super::fixtures::{call, kind, ledger, request_of_term, request_with, resource};
 use crate::fixtures::token;
-use crate::support::rejection;
 
 #[tokio::test]
 async fn current_and_later_terms_enter_and_stale_token_is_rejected() {

@@ -9,9 +9,8 @@ use mainstay::coordination::{
 };
 use mainstay::test_util::{Failed, Probe, Token, Watch};
 use mainstay::{Error, Kind, error};
+use test_support::rejection;
 use tower::{Service, ServiceBuilder, ServiceExt};
-
-use crate::support::rejection;
 
 pub(crate) type CallResult = Result<Token, Error<Failed>>;
 

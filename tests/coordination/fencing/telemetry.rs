@@ -3,9 +3,9 @@
 use mainstay::Name;
 use mainstay::coordination::{FencingGate, FencingLayer, OnMissing};
 use mainstay::test_util::{Act, Stepper};
+use test_support::{Events, Metrics};
 
 use super::fixtures::{Ordered, call, ledger, request_of_term, request_with, resource};
-use crate::support::{Events, Metrics};
 
 #[tokio::test(start_paused = true)]
 async fn each_call_is_counted_once_and_gauges_return_to_zero() {

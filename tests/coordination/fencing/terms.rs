@@ -12,11 +12,11 @@ use mainstay::coordination::{
 };
 use mainstay::test_util::{Act, Readiness, Stepper};
 use mainstay::{Deadline, Executed, Kind};
+use test_support::rejection;
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt};
 
 use super::fixtures::{Ordered, call, kind, ledger, request_of_term, resource};
 use crate::fixtures::token;
-use crate::support::rejection;
 
 #[tokio::test(start_paused = true)]
 async fn first_request_of_term_waits_for_older_requests() {

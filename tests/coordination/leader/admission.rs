@@ -3,11 +3,11 @@
 use futures::FutureExt;
 use mainstay::coordination::{LeaderConfig, LeaderLayer, ManualClock, ManualSeat, NodeId, Term};
 use mainstay::{Executed, Kind};
+use test_support::{MS, Message, NS, rejection};
 use tower::{Layer, Service, ServiceExt};
 
 use super::fixtures::{NOT_LEADER, fixture, rejection_details, timing, with, with_manual_clock};
 use crate::fixtures::token;
-use crate::support::{MS, Message, NS, rejection};
 
 #[tokio::test(start_paused = true)]
 async fn follower_rejects_at_once_and_names_leader() {

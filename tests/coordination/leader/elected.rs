@@ -12,13 +12,13 @@ use mainstay::coordination::{
 };
 use mainstay::test_util::{Act, Watch};
 use mainstay::{Executed, Kind};
+use test_support::MS;
 use tokio::time::{Instant, sleep};
 
 use super::fixtures::{
     Fixture, LEADERSHIP_LOST, NOT_LEADER, Stack, over, rejection_details, timing,
 };
 use crate::fixtures::token;
-use crate::support::MS;
 
 /// The single lease that all nodes compete for.
 #[derive(Debug)]

@@ -11,9 +11,8 @@ use mainstay::coordination::{
 };
 use mainstay::test_util::{Failed, Probe, Token, Watch};
 use mainstay::{Error, Executed, Kind, error};
+use test_support::{MS, Message, rejection};
 use tower::{Layer, Service, ServiceBuilder, ServiceExt};
-
-use crate::support::{MS, Message, rejection};
 
 /// A ttl of one second, of which the last 100 ms are the margin.
 pub(crate) fn timing() -> Timing {

@@ -7,6 +7,7 @@ use futures::FutureExt;
 use mainstay::coordination::{LeaderConfig, LeaderLayer, ManualClock, ManualSeat, NodeId};
 use mainstay::test_util::{Act, CountingWaker, Cut, drop_at_every_poll};
 use mainstay::{Error, Executed, Kind, error};
+use test_support::{MS, Message};
 use tokio::time::{Instant, advance, sleep};
 use tower::{Layer, Service, ServiceExt, service_fn};
 
@@ -14,7 +15,6 @@ use super::fixtures::{
     LEADERSHIP_LOST, NOT_LEADER, fixture, rejection_details, timing, with_manual_clock,
 };
 use crate::fixtures::token;
-use crate::support::{MS, Message};
 
 #[tokio::test(start_paused = true)]
 async fn call_is_dropped_at_soft_deadline_before_caller_is_notified() {

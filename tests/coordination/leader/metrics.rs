@@ -6,10 +6,10 @@ use futures::FutureExt;
 use mainstay::Name;
 use mainstay::coordination::{LeaderConfig, LeaderLayer, ManualSeat, TokioClock};
 use mainstay::test_util::{Act, Readiness};
+use test_support::{MS, Metrics};
 
 use super::fixtures::{fixture, over, timing};
 use crate::fixtures::token;
-use crate::support::{MS, Metrics};
 
 /// Returns the changes since the last call, with the full names of the metrics.
 fn changes(metrics: &Metrics) -> Vec<String> {

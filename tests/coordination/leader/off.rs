@@ -2,11 +2,11 @@
 
 use mainstay::coordination::{FencingToken, LeaderConfig, NodeId, Term, TokioClock};
 use mainstay::test_util::Act;
+use test_support::Message;
 use tower::ServiceExt;
 
 use super::fixtures::{LEADERSHIP_LOST, NOT_LEADER, fixture, rejection_details, with};
 use crate::fixtures::token;
-use crate::support::Message;
 
 #[tokio::test(start_paused = true)]
 async fn follower_forwards_calls_while_layer_is_off() {

@@ -8,11 +8,11 @@ use mainstay::Deadline;
 use mainstay::coordination::{LeaderConfig, LeaderLayer, ManualClock, ManualSeat};
 use mainstay::test_util::{Act, CountingWaker, Readiness, drop_at_every_poll};
 use mainstay::{Error, error};
+use test_support::{MS, Message};
 use tower::{Layer, Service, service_fn};
 
 use super::fixtures::{LEADERSHIP_LOST, NOT_LEADER, fixture, rejection_details, timing};
 use crate::fixtures::token;
-use crate::support::{MS, Message};
 
 #[tokio::test(start_paused = true)]
 async fn follower_does_not_poll_inner_service_for_readiness() {

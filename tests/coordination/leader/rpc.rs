@@ -6,15 +6,15 @@ use mainstay::coordination::{
 };
 use mainstay::error;
 use mainstay::grpc::RespondLayer;
+use test_support::MS;
+use test_support::connection::connection;
+use test_support::tonic_fixtures::{Kit, KitClient, one};
 use tokio::time::sleep;
 use tonic::transport::{Channel, Server};
 use tonic::{Code, Status};
 
-use super::connection::connection;
 use super::fixtures::timing;
-use super::tonic_fixtures::{Kit, KitClient, one};
 use crate::fixtures::token;
-use crate::support::MS;
 
 /// A service that returns its term. The method name is the delay in milliseconds.
 fn serve(seat: &ManualSeat) -> KitClient<Channel> {

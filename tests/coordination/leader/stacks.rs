@@ -13,12 +13,12 @@ use mainstay::error;
 use mainstay::http::RespondLayer;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore, MemoryStoreConfig};
 use serde_json::Value;
+use test_support::MS;
 use tokio::time::sleep;
 use tower::{ServiceBuilder, ServiceExt};
 
 use super::fixtures::timing;
 use crate::fixtures::token;
-use crate::support::MS;
 
 async fn charge(app: &Router) -> (StatusCode, Value) {
     let request = Request::post("/charges").header("idempotency-key", "\"k\"");

@@ -12,12 +12,12 @@ use mainstay::coordination::{
 use mainstay::error;
 use mainstay::http::RespondLayer;
 use serde_json::{Value, json};
+use test_support::MS;
 use tokio::time::sleep;
 use tower::{ServiceBuilder, ServiceExt};
 
 use super::fixtures::timing;
 use crate::fixtures::token;
-use crate::support::MS;
 
 fn seat() -> ManualSeat {
     ManualSeat::new(timing(), TokioClock::new())

@@ -8,10 +8,9 @@ mod world;
 
 use mainstay::Ratio;
 use mainstay::test_util::simulator::{Options, run, shrink};
+use test_support::{SECOND, seeds};
 
 use world::{Guard, World};
-
-use crate::support::{SECOND, seeds};
 
 /// Every second seed uses the faults that deliver old messages late, so that many of them occur.
 fn options(seed: u64) -> Options {

@@ -6,12 +6,12 @@ use std::time::Duration;
 use mainstay::coordination::{LocalNode, NodeId, Term};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use test_support::{MS, SECOND, rounds, seeds, short_or};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::TTL;
-use crate::support::{MS, SECOND, rounds, seeds, short_or};
 
 /// The time without a change after which a majority must have a leader.
 const SETTLED: Duration = TTL.saturating_mul(3);

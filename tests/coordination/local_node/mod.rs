@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use mainstay::ConfigError;
 use mainstay::coordination::{Leadership, LocalNode, NodeId};
+use test_support::{MS, SECOND};
 use tokio::time::{Instant, advance, sleep, timeout};
-
-use crate::support::{MS, SECOND};
 
 const TTL: Duration = Duration::from_secs(2);
 

@@ -1,10 +1,10 @@
 //! Runs `among_page.rs`, a copy of the quorum of `docs/coordination.md`, over loopback.
 
+use test_support::{SECOND, passes_in_own_process};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use crate::folder::Folder;
-use crate::support::{SECOND, passes_in_own_process};
 
 include!("among_page.rs");
 

@@ -2,9 +2,9 @@
 
 use mainstay::coordination::{LeaseStore, QuorumLease, RenewError};
 use mainstay::test_util::Stepper;
+use test_support::MS;
 
 use super::fixtures::*;
-use crate::support::MS;
 
 /// Three acceptors and two nodes. Messages are slow, so that calls are pending often.
 struct Cluster {

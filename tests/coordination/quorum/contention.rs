@@ -12,12 +12,12 @@ use mainstay::coordination::{
     LeaseStore, NodeId, QuorumLease, Timing, TimingConfig,
 };
 use mainstay::{Name, Rng};
+use test_support::{MS, runtime, seeds, short_or};
 use tokio::time::{Instant, sleep};
 use tower::{Service, ServiceExt};
 
 use super::fixtures::{Broken, TransportError};
 use crate::fixtures::SkewedClock;
-use crate::support::{MS, runtime, seeds, short_or};
 
 const TTL: Duration = Duration::from_millis(400);
 const DRIFT: f64 = 0.2;

@@ -10,13 +10,13 @@ use mainstay::coordination::{
     Moment, NodeId, QuorumLease, RenewError, StoreError, TokioClock,
 };
 use mainstay::test_util::Stepper;
+use test_support::{Events, MS};
 use tokio::time::{Instant, sleep};
 use tower::ServiceExt;
 use tower::timeout::Timeout;
 
 use super::fixtures::*;
 use crate::fixtures::token;
-use crate::support::{Events, MS};
 
 fn source_of(error: &AcquireError) -> String {
     let AcquireError::Unavailable { .. } = error else {

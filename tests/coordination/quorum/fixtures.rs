@@ -13,11 +13,11 @@ use mainstay::coordination::{
     NodeId, Owner, QuorumConfig, QuorumLease, StoreError, Timing, TimingConfig, TokenRecord,
     TokenStore, TokioClock,
 };
+use test_support::MS;
 use tokio::time::sleep;
 use tower::{Service, ServiceExt};
 
 use crate::fixtures::token;
-use crate::support::MS;
 
 pub(crate) const TTL: Duration = Duration::from_secs(1);
 pub(crate) const MARGIN: Duration = Duration::from_millis(100);

@@ -7,13 +7,13 @@ use mainstay::coordination::{
     AcquireError, ElectionConfig, LeaderElection, LeaseStore, QuorumLease, Resigned,
 };
 use mainstay::test_util::Stepper;
+use test_support::MS;
 use tokio::time::{Instant, sleep};
 
 use tower::ServiceExt;
 
 use super::fixtures::*;
 use crate::fixtures::token;
-use crate::support::MS;
 
 /// Campaigns until the lease is granted, as an election does.
 async fn campaign(lease: &mut QuorumLease<Link>) -> Instant {

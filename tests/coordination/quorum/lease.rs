@@ -9,11 +9,11 @@ use mainstay::coordination::{
     AcceptorId, AcquireError, BootClock, Clock, Incarnation, LeaseStore, NodeId, QuorumConfig,
     QuorumLease, RenewError, Safety,
 };
+use test_support::MS;
 use tokio::time::advance;
 
 use super::fixtures::*;
 use crate::fixtures::{SkewedClock, token};
-use crate::support::MS;
 
 #[tokio::test(start_paused = true)]
 async fn lease_is_renewed_released_and_granted_to_next_node() {

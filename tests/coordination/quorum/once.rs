@@ -8,11 +8,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use mainstay::Rng;
 use mainstay::coordination::{ElectionConfig, LeaderElection, NodeId, QuorumLease};
+use test_support::{MS, rounds, seeds};
 use tokio::time::sleep;
 use tower::{ServiceExt as _, service_fn};
 
 use super::fixtures::*;
-use crate::support::{MS, rounds, seeds};
 
 const HOLD: Duration = Duration::from_secs(30);
 

@@ -3,12 +3,12 @@
 use std::future::pending;
 
 use mainstay::coordination::{ElectionConfig, LeaderElection};
+use test_support::Events;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt as _;
 
 use super::fixtures::{Behaviour, Link, Net, TTL, ballot, config, prepare};
 use crate::fixtures::{SkewedClock, only_loss};
-use crate::support::Events;
 
 fn election() -> (LeaderElection, Vec<Link>) {
     let (lease, links) = Net::new(3).node(1);

@@ -8,11 +8,11 @@ use mainstay::coordination::{
 };
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
+use test_support::MS;
 use tokio::time::{Instant, sleep};
 use tower::ServiceBuilder;
 
 use super::fixtures::*;
-use crate::support::MS;
 
 /// The timeout of a call. It is below a tenth of the ttl, after which the request would be sent
 /// again.

@@ -2,11 +2,11 @@
 
 use mainstay::coordination::LeaseStore;
 use mainstay::test_util::Stepper;
+use test_support::Metrics;
 use tokio::time::sleep;
 use tower::ServiceExt;
 
 use super::fixtures::*;
-use crate::support::Metrics;
 
 #[tokio::test(start_paused = true)]
 async fn each_attempt_is_counted_once_by_outcome() {

@@ -11,10 +11,10 @@ use mainstay::coordination::{
     AcceptorId, Clock, LeaseRequest, LeaseResponse, LeaseStore, NodeId, QuorumLease, TokioClock,
 };
 use mainstay::test_util::{Stepper, drop_at_every_poll};
+use test_support::MS;
 use tower::{Service, ServiceExt};
 
 use super::fixtures::*;
-use crate::support::MS;
 
 /// The maximum number of waiting requests at one acceptor.
 const MAX_WAITING: usize = 256;

@@ -3,9 +3,9 @@
 use mainstay::coordination::protocol::{Ask, Message, Prepare, Release};
 use mainstay::coordination::{LeaseRequest, LeaseResponse};
 use serde_json::{from_str, json, to_value};
+use test_support::MS;
 
 use super::fixtures::*;
-use crate::support::MS;
 
 #[test]
 fn serialised_forms_are_unchanged() {

@@ -10,12 +10,12 @@ use http_body_util::{Empty, StreamBody};
 use mainstay::deadline::Cover;
 use mainstay::http::CoverBody;
 use mainstay::{Deadline, Executed, Kind};
+use test_support::{MS, SECOND, data};
 use tokio::time::Instant;
 
 use super::fixtures::{
     Broken, NEARLY, assert_on_time, assert_over, next, paced, read, rejection, silent,
 };
-use crate::support::{MS, SECOND, data};
 
 #[tokio::test(start_paused = true)]
 async fn deadline_ends_a_streaming_body() {

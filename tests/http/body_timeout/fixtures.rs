@@ -14,9 +14,8 @@ use http_body_util::{BodyExt, StreamBody};
 use mainstay::http::{BodyLimits, BodyTimeoutConfig, TimedBody};
 use mainstay::test_util::Stepper;
 use mainstay::{Rejection, StackError};
+use test_support::MS;
 use tower::BoxError;
-
-use crate::support::MS;
 
 /// Just below one second.
 pub(crate) const NEARLY: Duration = Duration::from_millis(999);

@@ -12,10 +12,10 @@ use http_body_util::{BodyExt, Empty, Full};
 use mainstay::Deadline;
 use mainstay::deadline::Cover;
 use mainstay::grpc::{CoverStream, CoveredStream};
+use test_support::{MS, SECOND, data, trailers};
 use tokio::time::{Instant, advance};
 
 use super::fixtures::{Broken, Item, assert_on_time, next, paced, read, seen, silent};
-use crate::support::{MS, SECOND, data, trailers};
 
 fn cover<B: Body>(body: B, left: Duration) -> Pin<Box<CoveredStream<B>>> {
     let deadline = Deadline::within(left);

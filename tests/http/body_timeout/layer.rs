@@ -12,13 +12,13 @@ use mainstay::context::Ambient;
 use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer, RespondLayer, TimedBody, UntilBodyEnd};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Deadline, Error, Kind, error};
+use test_support::{SECOND, data};
 use tokio::time::{Instant, advance};
 use tower::{Layer, Service, ServiceBuilder, ServiceExt, service_fn};
 
 use super::fixtures::{
     Broken, NEVER, assert_on_time, assert_over, config, paced, read, rejection, silent,
 };
-use crate::support::{SECOND, data};
 
 fn layer(config: BodyTimeoutConfig) -> BodyTimeoutLayer {
     BodyTimeoutLayer::new("db", config).expect("the limits are valid")

@@ -8,13 +8,13 @@ use http_body::Body as _;
 use http_body_util::StreamBody;
 use mainstay::http::{BodyLimits, BodyTimeoutConfig, TimedBody};
 use mainstay::{Deadline, Executed, Kind};
+use test_support::{MS, SECOND, data};
 use tokio::time::{Instant, advance};
 
 use super::fixtures::{
     Broken, NEARLY, NEVER, assert_on_time, assert_over, config, limits, next, paced, poll, read,
     rejection, sent, silent,
 };
-use crate::support::{MS, SECOND, data};
 
 #[tokio::test(start_paused = true)]
 async fn first_limit_ends_a_body_that_stalls_after_the_headers() {

@@ -10,12 +10,12 @@ use http_body_util::{Empty, Full, StreamBody};
 use mainstay::deadline::Cover;
 use mainstay::http::{BodyTimeout, BodyTimeoutLayer, CoverBody};
 use mainstay::{Deadline, Name};
+use test_support::{Declared, MS, Metrics, SECOND, data, trailers};
 use tower::{Layer, ServiceExt, service_fn};
 
 use super::fixtures::{
     Broken, NEARLY, NEVER, assert_on_time, config, limits, next, paced, poll, read, silent,
 };
-use crate::support::{Declared, MS, Metrics, SECOND, data, trailers};
 
 fn layer() -> (BodyTimeoutLayer, Metrics) {
     let metrics = Metrics::of("body_timeout", "db");

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use mainstay::http::TimedBody;
 use mainstay::{Deadline, Kind};
+use test_support::{data, runtime};
 use tokio::time::{Instant, sleep};
 
 use super::fixtures::{Item, NEVER, limits, next, rejection, sent};
-use crate::support::{data, runtime};
 
 /// splitmix64 (Steele, Lea and Flood, 2014).
 struct Random(u64);

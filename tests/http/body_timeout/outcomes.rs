@@ -14,13 +14,13 @@ use http_body_util::{BodyExt, StreamBody};
 use mainstay::http::TimedBody;
 use mainstay::test_util::{CountingWaker, drop_at_every_poll};
 use mainstay::{Kind, StackError};
+use test_support::{MS, SECOND, data, trailers};
 use tokio::time::advance;
 
 use super::fixtures::{
     Broken, Item, NEVER, assert_over, limits, next, paced, poll, read, rejection, seen, sent,
     silent,
 };
-use crate::support::{MS, SECOND, data, trailers};
 
 #[tokio::test(start_paused = true)]
 async fn inner_body_is_dropped_before_the_error_is_returned() {

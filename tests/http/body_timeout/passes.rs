@@ -10,9 +10,9 @@ use futures::stream;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::{BodyExt, Empty, Full, StreamBody};
 use mainstay::http::{BodyLimits, TimedBody};
+use test_support::{SECOND, data, trailers};
 
 use super::fixtures::{Broken, Item, NEVER, assert_over, limits, poll};
-use crate::support::{SECOND, data, trailers};
 
 fn all() -> BodyLimits {
     limits(SECOND, SECOND, SECOND)

@@ -17,12 +17,12 @@ use hyper_util::rt::TokioExecutor;
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::http::{BodyTimeoutLayer, RespondLayer, UntilBodyEnd};
 use mainstay::{Kind, error};
+use test_support::SECOND;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tower::{Layer, ServiceBuilder, ServiceExt};
 
 use super::fixtures::{config, read, rejection};
-use crate::support::SECOND;
 
 type HttpClient = Client<hyper_util::client::legacy::connect::HttpConnector, Empty<Bytes>>;
 

@@ -12,10 +12,10 @@ use http_body_util::{BodyExt, StreamBody};
 use mainstay::breaker::{BreakerHandle, BreakerLayer, State};
 use mainstay::http::{AtBodyEnd, BodyTimeoutConfig, BodyTimeoutLayer, SettledBody};
 use mainstay::{Deadline, error};
+use test_support::{Body, Broken, Item, SECOND, data, frames, full, trailers};
 use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 
 use super::fixtures::{Server, Then, breaker, counts, get, respond, stalling};
-use crate::support::{Body, Broken, Item, SECOND, data, frames, full, trailers};
 
 /// Makes one call through a breaker. Returns the response body and the circuit.
 async fn ask(

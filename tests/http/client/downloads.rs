@@ -15,10 +15,10 @@ use mainstay::http::{
 use mainstay::retry::{RetryConfig, RetryHandle, RetryLayer};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Deadline, Executed, Kind, StackError, error};
+use test_support::{Body, Broken, Declared, SECOND, data, frames, full, trailers};
 use tower::{BoxError, Layer, ServiceBuilder, ServiceExt, service_fn};
 
 use super::fixtures::{Server, Then, breaker, chain, counts, get, rejection, respond, stalling};
-use crate::support::{Body, Broken, Declared, SECOND, data, frames, full, trailers};
 
 const WHOLE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\nconnection: close\r\n\r\nhello";
 const CUT: &str = "HTTP/1.1 200 OK\r\ncontent-length: 5\r\nconnection: close\r\n\r\nhel";

@@ -18,10 +18,9 @@ use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use mainstay::breaker::{BreakerConfig, BreakerHandle};
 use mainstay::{Ratio, Rejection, StackError};
+use test_support::{Body, Item, data};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf};
 use tower::{BoxError, Service};
-
-use crate::support::{Body, Item, data};
 
 /// Returns these frames and then hangs.
 pub(crate) fn stalling<const N: usize>(items: [Item; N]) -> Body {

@@ -6,10 +6,10 @@ use http::{Request, Response};
 use http_body_util::BodyExt;
 use mainstay::http::{CollectBodyLayer, UploadBody};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
+use test_support::{Body, Broken, Metrics, SECOND, data, frames, full};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
 
 use super::fixtures::{paced, respond, stalling};
-use crate::support::{Body, Broken, Metrics, SECOND, data, frames, full};
 
 #[tokio::test(start_paused = true)]
 async fn every_upload_is_counted_once() {

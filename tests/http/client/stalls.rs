@@ -15,10 +15,10 @@ use mainstay::http::{BodyTimeoutConfig, BodyTimeoutLayer, TimedBody};
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Deadline, Error, Kind, Rejection, error};
+use test_support::SECOND;
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt};
 
 use super::fixtures::{Server, Then, get, rejection};
-use crate::support::SECOND;
 
 /// The response headers, and 2 of 10 bytes of the body.
 const BEGUN: &str = "HTTP/1.1 200 OK\r\ncontent-length: 10\r\n\r\nab";

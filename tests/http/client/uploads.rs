@@ -10,11 +10,11 @@ use mainstay::breaker::{BreakerConfig, BreakerHandle, BreakerLayer, State};
 use mainstay::http::UploadBody;
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::{Deadline, Executed, Kind, Rejection, error};
+use test_support::{Body, SECOND, data, frames, full};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, ServiceBuilder, ServiceExt, service_fn};
 
 use super::fixtures::{Server, Then, breaker, counts, paced, rejection, stalling};
-use crate::support::{Body, SECOND, data, frames, full};
 
 /// The limit of an attempt, and the idle limit of an upload.
 const LIMIT: Duration = Duration::from_secs(3);

@@ -9,12 +9,11 @@ use http_body_util::BodyExt as _;
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use mainstay::http::DrainBodyLayer;
+use test_support::{MS, SECOND};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use tower::ServiceExt as _;
-
-use crate::support::{MS, SECOND};
 
 const PART: [u8; 10_000] = [b'x'; 10_000];
 

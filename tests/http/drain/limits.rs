@@ -8,12 +8,12 @@ use futures::FutureExt as _;
 use http::{Method, Request, Response, Version};
 use http_body_util::BodyExt as _;
 use mainstay::http::{DrainBodyLayer, DrainedBody};
+use test_support::{Broken, MS, SECOND, data, trailers};
 use tokio::runtime::Builder;
 use tokio::time::{Instant, sleep};
 use tower::{Layer as _, Service as _, service_fn};
 
 use super::{LONG, SHORT, Upload, announces_close, call, metered, reject, upload};
-use crate::support::{Broken, MS, SECOND, data, trailers};
 
 const DRAINED: &str = "drain_bodies_total{drained} 1";
 const CUT: &str = "drain_bodies_total{cut} 1";

@@ -13,11 +13,10 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body::{Body, Frame, SizeHint};
 use mainstay::http::{DrainBodyLayer, DrainedBody};
+use test_support::{Broken, Item, Metrics};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tower::{Layer as _, ServiceExt as _, service_fn};
-
-use crate::support::{Broken, Item, Metrics};
 
 /// The longest rest after which the connection is reused.
 const SHORT: u64 = 16 * 1024;

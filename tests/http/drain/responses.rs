@@ -8,11 +8,11 @@ use futures::{FutureExt as _, poll};
 use http::{Request, Response, StatusCode, Version};
 use http_body_util::BodyExt as _;
 use mainstay::http::{DrainBodyLayer, DrainedBody};
+use test_support::{Broken, MS};
 use tokio::time::{Instant, sleep};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use super::{LONG, SHORT, Upload, announces_close, call, metered, reject, upload};
-use crate::support::{Broken, MS};
 
 #[tokio::test(start_paused = true)]
 async fn only_a_long_or_unknown_rest_announces_the_close() {

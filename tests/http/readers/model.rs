@@ -3,9 +3,9 @@
 use http::HeaderMap;
 use http_body::Body;
 use mainstay::Rng;
+use test_support::{seeds, short_or};
 
 use super::reader::{Item, Reader, Source, State, poll_in_the_middle};
-use crate::support::{seeds, short_or};
 
 fn draw(rng: &Rng, below: usize) -> usize {
     usize::try_from(rng.bits() % below as u64).unwrap()

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use mainstay::idempotency::conformance::{Report, check, check_room};
 use mainstay::idempotency::{MemoryStore, MemoryStoreConfig};
+use test_support::SECOND;
 
 use super::fault::Fault;
 use super::fixtures::{KEY, memory};
 use super::reference_store::ReferenceStore;
 use crate::map_store::MapStore;
-use crate::support::SECOND;
 
 #[tokio::test(start_paused = true)]
 async fn memory_store_passes_all_cases() -> Result<(), Box<dyn Error>> {

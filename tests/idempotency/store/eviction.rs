@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use mainstay::idempotency::{Claimed, MemoryStore, MemoryStoreConfig, Stored, Tombstone};
+use test_support::Events;
 
 use super::fixtures::{ACQUIRED, KEY, claim, claims, done, finishes, memory, record};
-use crate::support::Events;
 
 #[tokio::test(start_paused = true)]
 async fn empty_records_are_never_evicted() {
@@ -99,7 +99,7 @@ async fn default_store_holds_the_documented_number_of_keys() {
 async fn store_warns_once_before_it_rejects_new_keys() {
     // Other tests could use up the lines of this name.
     let name = "store::eviction::store_warns_once_before_it_rejects_new_keys";
-    if crate::support::passes_in_own_process(name) {
+    if test_support::passes_in_own_process(name) {
         return;
     }
     for store in [memory(100, 1 << 30), memory(usize::MAX, 100 * KEY)] {

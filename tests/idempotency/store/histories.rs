@@ -10,10 +10,10 @@ use mainstay::idempotency::{
     Claim, Claimed, Fenced, Fingerprint, MemoryStore, MemoryStoreConfig, OnLeaseExpired, Store,
     StoreKey, Stored, Tombstone,
 };
+use test_support::{rounds, seeds, short_or};
 
 use super::fixtures::{ACQUIRED, KEY, claim, memory, record};
 use super::reference_store::ReferenceStore;
-use crate::support::{rounds, seeds, short_or};
 
 const KEYS: u64 = 4;
 const STEPS: u64 = 60;

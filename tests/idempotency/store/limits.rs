@@ -8,9 +8,9 @@ use mainstay::idempotency::{
     Claim, Claimed, Disposition, Fenced, Fingerprint, MemoryStore, MemoryStoreConfig, Store,
     Stored, Tombstone,
 };
+use test_support::{few_of, size_limit};
 
 use super::fixtures::{ACQUIRED, KEY, RETENTION, claim, claims, done, finishes, memory, record};
-use crate::support::{few_of, size_limit};
 
 const DEMOTED: Claimed = Claimed::Done(Stored::Tombstone(Tombstone::Demoted));
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use mainstay::idempotency::{MemoryStore, MemoryStoreConfig, Store};
+use test_support::{Metrics, runtime};
 
 use super::fixtures::{KEY, LEASE, RETENTION, claim, done};
-use crate::support::{Metrics, runtime};
 
 #[expect(clippy::cast_precision_loss, reason = "small")]
 fn expected(keys: usize, bytes: usize) -> BTreeMap<String, f64> {

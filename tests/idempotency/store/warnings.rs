@@ -1,11 +1,11 @@
 //! The warnings of a memory store that is too small.
 
 use mainstay::idempotency::{MemoryStore, MemoryStoreConfig, Store as _};
+use test_support::Events;
 use tokio::time::advance;
 use tracing::Level;
 
 use super::fixtures::{KEY, RETENTION, claim, done, memory};
-use crate::support::Events;
 
 /// Asserts that exactly one event has `message`, and that it is a warning to raise `setting`.
 #[track_caller]

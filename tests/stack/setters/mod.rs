@@ -41,10 +41,10 @@ use mainstay::switch::Switch;
 use mainstay::throttle::ThrottleConfig;
 use mainstay::timeout::TimeoutConfig;
 use mainstay::trace::TraceConfig;
+use test_support::{MS, SECOND, short_or};
 use tonic::Code;
 use tower::layer::util::Identity;
 
-use crate::support::{MS, SECOND, short_or};
 use peer::{Case, Observer, Peer, Protocol, READ, Subject, WRITE};
 
 struct Row {

@@ -17,11 +17,10 @@ use futures::{FutureExt as _, stream};
 use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use mainstay::Deadline;
+use test_support::SECOND;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 use tower::{Service, ServiceExt as _};
-
-use crate::support::SECOND;
 
 pub(super) const READ: &str = "/shop.Stock/Count";
 pub(super) const WRITE: &str = "/shop.Stock/Reserve";

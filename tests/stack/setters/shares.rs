@@ -13,8 +13,7 @@ use mainstay::retry::{
 use mainstay::stack::{PartConfig, Stack};
 use mainstay::throttle::ThrottleConfig;
 use mainstay::{ConfigError, Ratio};
-
-use crate::support::SECOND;
+use test_support::SECOND;
 
 struct Row {
     field: &'static str,

@@ -3,8 +3,7 @@
 use mainstay::context::Carrier;
 use mainstay::trace::Baggage;
 use proptest::prelude::*;
-
-use crate::support::Message;
+use test_support::Message;
 
 fn list(value: impl AsRef<[u8]>) -> String {
     Baggage::parse(value.as_ref()).to_string()

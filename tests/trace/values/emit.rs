@@ -5,10 +5,10 @@ use std::collections::HashSet;
 use mainstay::Rng;
 use mainstay::trace::{SpanId, TraceContext, TraceFlags, TraceId, TraceState};
 use proptest::prelude::*;
+use test_support::Message;
 
 use super::{SPAN, Traced};
 use crate::fixtures::{PARENT, TRACE};
-use crate::support::Message;
 
 fn context(flags: &str) -> TraceContext {
     let parent = format!("00-{TRACE}-{SPAN}-{flags}");

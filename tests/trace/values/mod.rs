@@ -13,9 +13,9 @@ mod parent;
 mod state;
 
 use mainstay::trace::TraceContext;
+use test_support::Message;
 
 use crate::fixtures::PARENT;
-use crate::support::Message;
 
 const SPAN: &str = "b7ad6b7169203331";
 

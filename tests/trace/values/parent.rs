@@ -2,10 +2,10 @@
 
 use mainstay::trace::TraceContext;
 use proptest::prelude::*;
+use test_support::Message;
 
 use super::{SPAN, Traced};
 use crate::fixtures::{PARENT, TRACE};
-use crate::support::Message;
 
 #[test]
 fn valid_parent_is_read() {

@@ -2,10 +2,10 @@
 
 use mainstay::trace::TraceState;
 use proptest::prelude::*;
+use test_support::Message;
 
 use super::Traced;
 use crate::fixtures::PARENT;
-use crate::support::Message;
 
 /// Members of equal length, including the key and `=`.
 fn members(count: usize, length: usize) -> Vec<String> {

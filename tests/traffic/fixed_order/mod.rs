@@ -9,8 +9,8 @@ mod scenario;
 use std::time::Duration;
 
 use mainstay::breaker::BreakerConfig;
+use test_support::{rounds, short_or};
 
-use crate::amounts::{rounds, short_or};
 use crate::lab::{in_parallel, in_virtual_time};
 use crate::routes::mean;
 

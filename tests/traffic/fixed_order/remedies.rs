@@ -9,11 +9,11 @@ use mainstay::breaker::BreakerConfig;
 use mainstay::http::ByStatus;
 use mainstay::stack::Stack;
 use mainstay::{Classify, Outcome, Ratio, Rng, StackError};
+use test_support::few_of;
 use tokio::time::sleep;
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt as _, service_fn};
 
-use crate::amounts::few_of;
 use crate::lab::in_virtual_time;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -6,10 +6,10 @@ use std::f64::consts::TAU;
 use std::time::Duration;
 
 use mainstay::Rng;
+use test_support::seeds;
+use test_support::{rounds, short_or};
 
 use super::rules::{Ours, Rule, Sample};
-use super::support::seeds;
-use crate::amounts::{rounds, short_or};
 use crate::lab::random::{self, uniform};
 
 /// The number of calls of a mix at its usual rate.

@@ -5,13 +5,11 @@ mod gradient;
 mod mixes;
 mod model;
 mod rules;
-#[expect(unreachable_pub, reason = "other tests export it")]
-#[path = "../../support/random.rs"]
-mod support;
 
 use std::time::Duration;
 
-use crate::amounts::few_of;
+use test_support::few_of;
+
 use crate::lab::ms;
 use gradient::{Gradient, Signal};
 use model::{Model, Run};

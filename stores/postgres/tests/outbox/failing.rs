@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use mainstay_postgres::outbox::{Delivery, Failing, Message, Outbox};
 use mainstay_postgres::{Database, Tables};
+use test_support::Events;
 use tower::BoxError;
 
-use super::support::events::Events;
 use super::{Fixture, Received, a_while, eventually, quick};
 
 const HOUR: Duration = Duration::from_secs(3600);

@@ -7,10 +7,10 @@ use std::time::Duration;
 use mainstay::Deadline;
 use mainstay::timeout::TimeoutLayer;
 use mainstay_postgres::outbox::{Message, RelayConfig};
+use test_support::Events;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 use tracing_subscriber::layer::SubscriberExt as _;
 
-use super::support::events::Events;
 use super::{Fixture, Received, eventually, quick};
 
 const WARNING: &str = "half of `lease` and failed, so its message is sent again";
@@ -73,9 +73,9 @@ async fn last_attempt_is_not_reported_as_sent_again() {
     fixture.commit([Message::new("t", "")]).await;
     let config = shortest_lease().attempts(NonZeroU32::MIN);
     let relay = Received::default().relay(&fixture.outbox, config, |_| pending());
-    eventually(async || events.warnings("set a message aside") >= 1).await;
+    eventually(async || events.warnings_with("set a message aside").len() >= 1).await;
     relay.abort();
-    assert_eq!(events.warnings(WARNING), 0);
+    assert_eq!(events.warnings_with(WARNING).len(), 0);
 }
 
 /// Panics at each event, as `tracing_subscriber::fmt` does if its disk is full.

@@ -9,9 +9,9 @@ use mainstay::{Executed, Kind, Rejection};
 use mainstay_postgres::outbox::{Delivery, Message, Relay};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use test_support::Events;
 use tower::{BoxError, service_fn};
 
-use super::support::events::Events;
 use super::{Fixture, a_while, eventually, quick};
 
 async fn respond(delivery: Delivery) -> Result<(), BoxError> {

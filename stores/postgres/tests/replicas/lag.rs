@@ -6,11 +6,11 @@ use futures::future::join_all;
 use mainstay_postgres::Error;
 use mainstay_postgres::replicas::{Position, Replicas, ReplicasConfig};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use test_support::Events;
 use tokio::time::{sleep, timeout};
 
 use super::Read::{Primary, Replica};
 use super::faults::SOON;
-use super::support::events::Events;
 use super::{
     LONG, Node, SHORT, config, eventually, insert, pool, read, replicas, try_read, waiting, write,
 };
@@ -47,7 +47,7 @@ async fn stuck_replica_serves_no_visitor(primary: &Node, replica: &Node) {
     }
     eventually(async || {
         assert_eq!(read(&db, visitor).await, Primary(1));
-        events.warnings("lags by more than") > 0
+        events.warnings_with("lags by more than").len() > 0
     })
     .await;
     let mut metrics = recorder.snapshotter().snapshot().into_vec().into_iter();
@@ -109,5 +109,5 @@ async fn replica_of_another_cluster_serves_nothing(foreign: &Node) {
     for _ in 0..3 {
         assert_eq!(read(&db, Position::default()).await, Primary(0));
     }
-    assert_eq!(events.warnings("another cluster"), 1);
+    assert_eq!(events.warnings_with("another cluster").len(), 1);
 }

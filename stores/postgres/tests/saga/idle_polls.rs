@@ -10,11 +10,11 @@ use mainstay_saga::Runner;
 use mainstay_saga::log::SagaLog as _;
 use mainstay_store_tests::{Distance, Route};
 use sqlx::postgres::PgPoolOptions;
+use test_support::Events;
 use tokio::sync::mpsc::unbounded_channel;
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, service_fn};
 
-use super::support::events::Events;
 use super::support::{Pooler, pool};
 use super::{LEVELS, config, count, empty, eventually, server, spawn, sqlx_pool};
 
@@ -110,13 +110,19 @@ async fn poll_rolls_back_a_users_unfinished_transaction() {
     let pool = pool(postgres.server.address(), 1);
     let log = idle_log(pool.clone()).await;
     pool.get().await.unwrap().batch_execute(half).await.unwrap();
-    eventually(async || claim(&log).await.is_ok() && events.warnings("rolled back") == 1).await;
+    eventually(async || {
+        claim(&log).await.is_ok() && events.warnings_with("rolled back").len() == 1
+    })
+    .await;
     assert_eq!(count(&admin, "effects").await, 0);
 
     let pool = sqlx_pool(postgres.server.address(), 1);
     let log = idle_log(pool.clone()).await;
     sqlx::Executor::execute(&pool, half).await.unwrap();
-    eventually(async || claim(&log).await.is_ok() && events.warnings("rolled back") == 2).await;
+    eventually(async || {
+        claim(&log).await.is_ok() && events.warnings_with("rolled back").len() == 2
+    })
+    .await;
     assert_eq!(count(&admin, "effects").await, 0);
 }
 
@@ -170,7 +176,12 @@ async fn dropped_operations_cause_no_warning_of_sqlx() {
         timeout(time_limit, log.get("checkout", "1")).await.ok();
         claim(&log).await.unwrap();
     }
-    assert_eq!(events.warnings("transaction"), 0, "{:?}", events.fields());
+    assert_eq!(
+        events.warnings_with("transaction").len(),
+        0,
+        "{:?}",
+        events.fields()
+    );
 }
 
 #[tokio::test]
@@ -187,5 +198,10 @@ async fn failed_poll_causes_no_warning_of_sqlx() {
     claim(&log).await.unwrap_err();
     // The connection returns after its rollback.
     pool.acquire().await.unwrap();
-    assert_eq!(events.warnings("transaction"), 0, "{:?}", events.fields());
+    assert_eq!(
+        events.warnings_with("transaction").len(),
+        0,
+        "{:?}",
+        events.fields()
+    );
 }

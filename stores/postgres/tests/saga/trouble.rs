@@ -10,11 +10,11 @@ use mainstay_postgres::{Database, Driver};
 use mainstay_saga::log::SagaLog as _;
 use mainstay_saga::{Ended, Error, Runner, Saga};
 use mainstay_store_tests::{Proxy, rounds};
+use test_support::Events;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_postgres::Client;
 
-use super::support::events::Events;
 use super::support::pool;
 use super::{Participant, audit, config, count, eventually, server, spawn, sqlx_pool};
 
@@ -211,5 +211,5 @@ async fn write_waits_again_after_its_wait_is_cancelled() {
         assert!(saved.unwrap());
     }
     // The statement that turns `synchronous_commit` on returns a row too.
-    assert_eq!(events.warnings("inside a transaction"), 0);
+    assert_eq!(events.warnings_with("inside a transaction").len(), 0);
 }

@@ -1,10 +1,6 @@
 //! Starts a PostgreSQL server for a test.
 
 #![allow(dead_code, reason = "each test uses a part of this")]
-#![allow(unreachable_pub, reason = "the tests of the core export the events")]
-
-#[path = "../../../../tests/support/events.rs"]
-pub(crate) mod events;
 
 use std::fs::{self, Permissions};
 use std::net::SocketAddr;
@@ -21,15 +17,6 @@ use tokio_postgres::{Config, NoTls};
 /// A query that returns false on PostgreSQL 13.
 pub(crate) const IS_14_OR_LATER: &str =
     "SELECT current_setting('server_version_num')::integer >= 140000";
-
-impl events::Events {
-    /// Returns the number of warnings that contain `text`.
-    pub(crate) fn warnings(&self, text: &str) -> usize {
-        let lines = self.lines().into_iter();
-        let warnings = lines.filter(|line| line.level == tracing::Level::WARN);
-        warnings.filter(|line| line.fields.contains(text)).count()
-    }
-}
 
 /// A server with an empty database. Dropping this kills the server and removes its files.
 pub(crate) struct Postgres {

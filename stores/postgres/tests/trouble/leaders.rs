@@ -5,10 +5,10 @@ use std::time::Duration;
 use mainstay::coordination::{AcquireError, LeaseStore as _};
 use mainstay_postgres::{Database, Error, PostgresLease};
 use mainstay_store_tests::Proxy;
+use test_support::Events;
 use tokio::time::sleep;
 use tokio_postgres::IsolationLevel::{ReadCommitted, RepeatableRead, Serializable};
 
-use super::support::events::Events;
 use super::support::{IS_14_OR_LATER, Postgres, pool};
 use super::{count, eventually, timing};
 
@@ -192,7 +192,7 @@ async fn failed_release_warns_only_if_the_lease_was_granted() {
             assert!(is_unavailable, "{failed:?}");
         }
         lease.release().await;
-        assert_eq!(events.warnings("lease not released"), 0);
+        assert_eq!(events.warnings_with("lease not released").len(), 0);
     };
     // The tables do not exist yet.
     fail_to_acquire(&mut lease).await;
@@ -208,5 +208,5 @@ async fn failed_release_warns_only_if_the_lease_was_granted() {
     lease.acquire(None).await.unwrap();
     admin.batch_execute(BREAK).await.unwrap();
     lease.release().await;
-    assert_eq!(events.warnings("lease not released"), 1);
+    assert_eq!(events.warnings_with("lease not released").len(), 1);
 }

@@ -9,9 +9,9 @@ use mainstay_postgres::replicas::{Position, ReplicaDriver, Replicas, ReplicasCon
 use mainstay_postgres::saga::{Barrier, Verdict};
 use mainstay_postgres::{Database, Driver, Error, PostgresLease, PostgresStore};
 use sqlx::Executor as _;
+use test_support::Events;
 use tokio::time::timeout;
 
-use super::support::events::Events;
 use super::support::{Postgres, pool};
 use super::{claim, count, record, sqlx_pool, timing};
 
@@ -111,7 +111,7 @@ async fn connection_lent_inside_a_transaction_is_reported() {
         matches!(written, Err(Error::OpenTransaction)),
         "{written:?}"
     );
-    assert_eq!(logs.warnings("which is rolled back"), 1);
+    assert_eq!(logs.warnings_with("which is rolled back").len(), 1);
     assert_eq!(count(&admin, "rows").await, 0);
     db.write(&mut seen, nothing).await.unwrap();
 
@@ -121,7 +121,7 @@ async fn connection_lent_inside_a_transaction_is_reported() {
     for _ in 0..2 {
         store.claim(&claim()).await.unwrap();
     }
-    assert_eq!(logs.warnings("which is rolled back"), 2);
+    assert_eq!(logs.warnings_with("which is rolled back").len(), 2);
     assert_eq!(count(&admin, "rows").await, 0);
 }
 
@@ -169,7 +169,11 @@ async fn unfinished_transaction_of_a_user_is_rolled_back() {
             use_next(sqlx.clone(), user).await;
             cases += 2;
             assert_eq!(count(&admin, "debits").await, 0, "{user}: {half}");
-            assert_eq!(logs.warnings("which is rolled back"), cases, "{user}");
+            assert_eq!(
+                logs.warnings_with("which is rolled back").len(),
+                cases,
+                "{user}"
+            );
         }
     }
 }
@@ -188,10 +192,10 @@ async fn failed_operation_commits_no_lent_transaction() {
         store.claim(&claim()).await.unwrap_err();
         assert_eq!(count(&admin, "rows").await, 0);
     }
-    assert_eq!(logs.warnings("which is rolled back"), 2);
+    assert_eq!(logs.warnings_with("which is rolled back").len(), 2);
 
     let failed = pool.execute("BEGIN; SELECT 1 / 0").await;
     failed.unwrap_err();
     store.claim(&claim()).await.unwrap_err();
-    assert_eq!(logs.warnings("which has failed"), 1);
+    assert_eq!(logs.warnings_with("which has failed").len(), 1);
 }

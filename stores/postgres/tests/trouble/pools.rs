@@ -14,11 +14,11 @@ use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, Store as _};
 use mainstay_postgres::{Database, Driver, Error, PostgresStore};
 use mainstay_store_tests::{Distance, Route, Weather};
 use metrics_util::debugging::DebuggingRecorder;
+use test_support::Events;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::NoTls;
 use tower::ServiceExt as _;
 
-use super::support::events::Events;
 use super::support::{Postgres, config, pool};
 use super::{claim, count, eventually, sqlx_pool, stall};
 
@@ -251,8 +251,8 @@ async fn timeout_names_the_pool_or_the_server() {
     for _ in 0..3 {
         assert!(!is_served(&store, IMPATIENT).await);
     }
-    assert_eq!(logs.warnings("for a connection of the pool"), 1);
-    assert_eq!(logs.warnings("for a response of PostgreSQL"), 0);
+    assert_eq!(logs.warnings_with("for a connection of the pool").len(), 1);
+    assert_eq!(logs.warnings_with("for a response of PostgreSQL").len(), 0);
     let names = measured();
     assert!(names.contains("timeouts_total, [operation = claim, waited_for = pool]"));
     assert!(names.contains("errors_total, [operation = claim, error = timed_out]"));
@@ -264,13 +264,13 @@ async fn timeout_names_the_pool_or_the_server() {
     eventually(async || sqlx.num_idle() == 1).await;
     postgres.server.pause();
     assert!(!is_served(&store, Duration::from_secs(1)).await);
-    assert_eq!(logs.warnings("for a response of PostgreSQL"), 1);
+    assert_eq!(logs.warnings_with("for a response of PostgreSQL").len(), 1);
     assert!(measured().contains("[operation = claim, waited_for = server]"));
 
     // Here, the hang is met in the pool's test of its connection.
     let store = PostgresStore::new(&Database::new(sqlx));
     assert!(!is_served(&store, Duration::from_secs(1)).await);
-    assert_eq!(logs.warnings("for a response of PostgreSQL"), 2);
+    assert_eq!(logs.warnings_with("for a response of PostgreSQL").len(), 2);
     // Only the warning about the pool has this advice.
-    assert_eq!(logs.warnings("Production set-up"), 1);
+    assert_eq!(logs.warnings_with("Production set-up").len(), 1);
 }

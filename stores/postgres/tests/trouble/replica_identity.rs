@@ -3,11 +3,11 @@
 use futures::future::try_join_all;
 use mainstay_postgres::outbox::{Delivery, Outbox, Relay, RelayConfig};
 use mainstay_postgres::{Database, Tables};
+use test_support::Events;
 use tokio_postgres::Client;
 use tower::{BoxError, service_fn};
 
 use super::support::Postgres;
-use super::support::events::Events;
 use super::upgrade::{RIGHTS, service};
 use super::{count, eventually, sqlx_pool};
 
@@ -48,8 +48,8 @@ async fn role_that_cannot_alter_tables_starts_with_one_warning() {
     let pool = service(&postgres);
     let database = Database::new(pool.clone());
     database.migrate().await.unwrap();
-    assert_eq!(events.warnings(WARNING), 1);
-    assert_eq!(events.warnings("must be owner"), 1);
+    assert_eq!(events.warnings_with(WARNING).len(), 1);
+    assert_eq!(events.warnings_with("must be owner").len(), 1);
     let script = Tables::default().script();
     let client = pool.get().await.unwrap();
     client.batch_execute(&script).await.unwrap();
@@ -58,7 +58,7 @@ async fn role_that_cannot_alter_tables_starts_with_one_warning() {
     admin.batch_execute(&script).await.unwrap();
     assert_eq!(count(&admin, IDENTITIES).await, 1);
     database.migrate().await.unwrap();
-    assert_eq!(events.warnings(""), 1);
+    assert_eq!(events.warnings_with("").len(), 1);
 }
 
 #[tokio::test]
@@ -69,7 +69,7 @@ async fn table_that_stays_locked_is_left_for_the_next_start() {
     let dump = format!("BEGIN; LOCK {ARRIVALS} IN ACCESS SHARE MODE");
     admin.batch_execute(&dump).await.unwrap();
     database.migrate().await.unwrap();
-    assert_eq!(events.warnings(WARNING), 1);
+    assert_eq!(events.warnings_with(WARNING).len(), 1);
 
     admin.batch_execute("END").await.unwrap();
     database.migrate().await.unwrap();
@@ -81,7 +81,7 @@ async fn table_that_stays_locked_is_left_for_the_next_start() {
     admin.batch_execute(&dump).await.unwrap();
     admin.batch_execute("LOCK orders").await.unwrap();
     database.migrate().await.unwrap();
-    assert_eq!(events.warnings(WARNING), 1);
+    assert_eq!(events.warnings_with(WARNING).len(), 1);
 }
 
 #[tokio::test]
@@ -165,7 +165,7 @@ async fn database_that_rejects_the_index_causes_a_warning() {
     for (obstacle, error) in [(&*equal_numbers, "unique index"), (frozen_schema, "frozen")] {
         admin.batch_execute(obstacle).await.unwrap();
         database.migrate().await.unwrap();
-        assert_eq!(events.warnings(error), 1, "{error}");
+        assert_eq!(events.warnings_with(error).len(), 1, "{error}");
     }
 }
 
@@ -178,7 +178,7 @@ async fn concurrent_starts_create_one_index() {
         .await
         .unwrap();
     assert_eq!(indexes(&admin).await, 2);
-    assert_eq!(events.warnings(WARNING), 0);
+    assert_eq!(events.warnings_with(WARNING).len(), 0);
 
     // With the longest prefix, the server shortens the name of the index.
     let tables = Tables::new("$$ \"%I'", "P".repeat(32)).unwrap();

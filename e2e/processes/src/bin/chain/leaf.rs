@@ -8,6 +8,7 @@ use mainstay::error;
 use mainstay::grpc::RespondLayer;
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::trace::TraceServerLayer;
+use test_support::tonic_fixtures::{Kit, one};
 use tokio::time::sleep;
 use tonic::Status;
 use tonic::transport::Server;
@@ -15,7 +16,6 @@ use tonic::transport::server::TcpIncoming;
 use tower::{BoxError, ServiceBuilder};
 
 use super::hop::Journal;
-use super::tonic_fixtures::{Kit, one};
 
 pub(crate) fn serve(journal: Journal) -> Result<SocketAddr, BoxError> {
     // Longer than the caller's deadline, so that the deadline ends the call.

@@ -19,12 +19,6 @@ mod edge;
 mod hop;
 mod leaf;
 mod middle;
-#[expect(
-    dead_code,
-    reason = "nothing streams here, and the crate provides the adapters for a tonic channel"
-)]
-#[path = "../../../../tonic_fixtures/mod.rs"]
-mod tonic_fixtures;
 
 use std::time::Duration;
 

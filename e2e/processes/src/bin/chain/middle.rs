@@ -12,13 +12,13 @@ use mainstay::http::ReplayBodyLayer;
 use mainstay::retry::{RetryConfig, RetryLayer};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use mainstay::trace::TraceClientLayer;
+use test_support::tonic_fixtures::KitClient;
 use tonic::transport::Endpoint;
 use tower::{BoxError, ServiceBuilder};
 
 use super::MARGIN;
 use super::edge::{attempt, listen};
 use super::hop::Journal;
-use super::tonic_fixtures::KitClient;
 
 const WORK: &str = "/kit.Kit/Work";
 

@@ -1,8 +1,4 @@
 //! Tools that several test binaries share, on top of `mainstay::test_util`.
-//!
-//! Declare this module as `pub mod`. No binary uses all of it, and the compiler reports only unused
-//! items that are private. `connection.rs` is not a part of this module, because tonic takes long
-//! to link: declare it only where it is needed.
 
 #![expect(
     clippy::missing_errors_doc,
@@ -12,7 +8,10 @@
 
 mod amounts;
 mod body;
+pub mod cargo;
 mod compiler;
+#[cfg(feature = "tonic")]
+pub mod connection;
 mod events;
 mod manner;
 mod message;
@@ -22,6 +21,8 @@ mod process;
 mod random;
 mod rejection;
 mod time;
+#[cfg(feature = "tonic")]
+pub mod tonic_fixtures;
 
 pub use amounts::{few_of, is_thorough, rounds, short_or};
 pub use body::{Body, Broken, Declared, Item, data, frames, full, headers, trailers};
