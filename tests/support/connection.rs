@@ -8,6 +8,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::DuplexStream;
 use tonic::transport::{Channel, Endpoint};
 
+/// The connections that a server accepts.
 pub type Incoming = BoxStream<'static, Result<DuplexStream, Infallible>>;
 
 /// Creates both ends of an in-process connection: a channel, and the incoming connections for a

@@ -73,7 +73,7 @@ async fn last_attempt_is_not_reported_as_sent_again() {
     fixture.commit([Message::new("t", "")]).await;
     let config = shortest_lease().attempts(NonZeroU32::MIN);
     let relay = Received::default().relay(&fixture.outbox, config, |_| pending());
-    eventually(async || events.warnings_with("set a message aside").len() >= 1).await;
+    eventually(async || !events.warnings_with("set a message aside").is_empty()).await;
     relay.abort();
     assert_eq!(events.warnings_with(WARNING).len(), 0);
 }

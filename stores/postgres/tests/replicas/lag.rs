@@ -47,7 +47,7 @@ async fn stuck_replica_serves_no_visitor(primary: &Node, replica: &Node) {
     }
     eventually(async || {
         assert_eq!(read(&db, visitor).await, Primary(1));
-        events.warnings_with("lags by more than").len() > 0
+        !events.warnings_with("lags by more than").is_empty()
     })
     .await;
     let mut metrics = recorder.snapshotter().snapshot().into_vec().into_iter();
