@@ -299,6 +299,10 @@ async fn cluster_recovers_from_each_fault() {
 /// primary for the slots. The module `redis_cluster` has the case without one.
 #[tokio::test]
 async fn plain_cluster_follows_the_failover_of_a_silent_primary() {
+    // The subscriber is global, because other tests reach the same event from their threads.
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap());
+    tracing::subscriber::set_global_default(subscriber.finish()).unwrap();
     let run = async |listed| {
         let cluster = Cluster::start().await;
         let connection = cluster.connect(listed).await;
@@ -318,6 +322,8 @@ async fn plain_cluster_follows_the_failover_of_a_silent_primary() {
         recovers(&name, connection, fault).await;
     };
     tokio::join!(run(3), run(1));
+    let log = std::fs::read_to_string(log.path()).unwrap();
+    assert!(log.contains("only a `RedisCluster` can connect"), "{log}");
 }
 
 #[tokio::test]
