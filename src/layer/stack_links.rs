@@ -15,7 +15,7 @@ use crate::time::{self, Rounded};
 /// The links of one stack, which its `build` connects. They belong to the value of a layer and not
 /// to its state, because several stacks can share that state.
 #[derive(Debug, Default)]
-pub struct StackLinks {
+pub(crate) struct StackLinks {
     pub(crate) deadline: StackDeadline,
     quota_switch: OnceLock<Arc<Toggle>>,
 }
