@@ -240,16 +240,16 @@ async fn follower_knows_the_leader_of_its_last_campaign() {
 // Row of docs/breaker.md: open the circuit if half, or another ratio, of the last ten attempts fail
 #[tokio::test(start_paused = true)]
 async fn window_of_ten_opens_at_a_failure_with_half_failed() -> Result<(), mainstay::ConfigError> {
-    let with_window: fn() -> Result<_, mainstay::ConfigError> = || {
-        Ok(Stack::plain_client("stock").breaker(
+    let with_window: fn() -> _ = || {
+        Stack::plain_client("stock").breaker(
             BreakerConfig::textbook(Duration::from_secs(5))
                 .failure_ratio(0.5)
                 .window(Window::Count { calls: 10 }),
-        ))
+        )
     };
     let without_window: fn() -> _ = || {
         let config = BreakerConfig::textbook(5 * SECOND).min_calls(10);
-        Ok(Stack::plain_client("stock").breaker(config))
+        Stack::plain_client("stock").breaker(config)
     };
     // `x` is a failure.
     for (builder, attempts, pause, is_open) in [
@@ -260,7 +260,7 @@ async fn window_of_ten_opens_at_a_failure_with_half_failed() -> Result<(), mains
         (without_window, ".x.x.x.x.x", 0, true),
         (without_window, ".x.x.x.x.x", 2, false),
     ] {
-        let stack: FunctionStack = builder()?.without_retry().build()?.into();
+        let stack: FunctionStack = builder().without_retry().build()?.into();
         for attempt in attempts.chars() {
             sleep(pause * SECOND).await;
             let result = (attempt == '.').then_some(()).ok_or("down");

@@ -35,6 +35,10 @@ fn routes() -> Router {
 
 /// The settings that the responses of an app show.
 #[derive(Debug, Default, PartialEq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the settings are independent"
+)]
 struct Seen {
     ignores_put: bool,
     is_required: bool,
