@@ -106,6 +106,13 @@ impl From<FencingToken> for u64 {
     }
 }
 
+/// For a token in the extensions of a request.
+impl From<&FencingToken> for u64 {
+    fn from(token: &FencingToken) -> Self {
+        token.number()
+    }
+}
+
 /// Parses a decimal number without leading zeros.
 pub(super) fn plain_number(digits: &[u8]) -> Option<u64> {
     let is_plain = match digits {
@@ -160,6 +167,7 @@ mod tests {
         for number in [1, 7, u64::MAX] {
             let token = FencingToken::from_number(number).unwrap();
             assert_eq!(u64::from(token), number);
+            assert_eq!(u64::from(&token), number);
         }
     }
 
