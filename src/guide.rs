@@ -1,5 +1,7 @@
 // The pages of `docs`. Only rustdoc reads them, so a changed page does not rebuild the crate.
 // `.ci/links.py` writes the attributes that define links.
+// A layer's page is the head of its module's docs. Only its doc tests are here, under
+// `cfg(doctest)`, because they would lose their line numbers next to a doc comment.
 #![cfg_attr(
     all(doc, not(doctest)),
     doc = "",
@@ -140,7 +142,8 @@
     doc = "[stacks.toml]: crate::guide::stack_settings",
     doc = "[status.md]: crate::guide::status",
     doc = "[testing.md]: crate::guide::testing",
-    doc = "[timeout.md]: crate::guide::timeout",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
     doc = ""
@@ -191,7 +194,8 @@
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[servers.md#all-six-layers]: crate::guide::servers#all-six-layers",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
-    doc = "[timeout.md]: crate::guide::timeout",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
     doc = ""
 )]
@@ -332,7 +336,8 @@ pub mod benchmarks {}
     doc = "[operations.md#logs]: crate::guide::operations#logs",
     doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
     doc = "[status.md#which-checks-are-essential]: crate::guide::status#which-checks-are-essential",
-    doc = "[timeout.md]: crate::guide::timeout",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/breaker.md"))]
@@ -372,7 +377,8 @@ pub mod breaker {}
     ),
     doc = "[mainstay::bulkhead::SharedPermit]: crate::bulkhead::SharedPermit",
     doc = "[mainstay::context::Priority]: crate::context::Priority",
-    doc = "[timeout.md]: crate::guide::timeout",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/bulkhead.md"))]
@@ -599,8 +605,13 @@ pub mod changelog {}
     doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
     doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
     doc = "[sdks.md]: crate::guide::sdks",
-    doc = "[timeout.md]: crate::guide::timeout",
-    doc = "[timeout.md#how-do-i]: crate::guide::timeout#how-do-i",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
+    cfg_attr(
+        not(feature = "timeout"),
+        doc = "[timeout.md#how-do-i]: crate::guide::features"
+    ),
+    doc = "[timeout.md#how-do-i]: crate::timeout#how-do-i",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/clients.md"))]
@@ -747,7 +758,8 @@ pub mod databases {}
     doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
     doc = "[status.md]: crate::guide::status",
     doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
-    doc = "[timeout.md]: crate::guide::timeout",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/degradation.md"))]
@@ -955,8 +967,13 @@ pub mod frameworks {}
     doc = "[mainstay::timeout#a-stalled-tonic-channel]: crate::timeout#a-stalled-tonic-channel",
     doc = "[operations.md#metrics]: crate::guide::operations#metrics",
     doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
-    doc = "[timeout.md]: crate::guide::timeout",
-    doc = "[timeout.md#how-do-i]: crate::guide::timeout#how-do-i",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
+    cfg_attr(
+        not(feature = "timeout"),
+        doc = "[timeout.md#how-do-i]: crate::guide::features"
+    ),
+    doc = "[timeout.md#how-do-i]: crate::timeout#how-do-i",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/grpc.md"))]
@@ -1031,7 +1048,11 @@ pub mod grpc {}
     doc = "[servers.md#overload]: crate::guide::servers#overload",
     doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
-    doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
+    cfg_attr(
+        not(feature = "timeout"),
+        doc = "[timeout.md#how-it-works]: crate::guide::features"
+    ),
+    doc = "[timeout.md#how-it-works]: crate::timeout#how-it-works",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/idempotency.md"))]
@@ -1209,8 +1230,13 @@ pub mod migrating {}
     doc = "[stacks.schema.json]: crate::guide::elsewhere#docs-stacks-schema-json",
     doc = "[stacks.toml]: crate::guide::stack_settings",
     doc = "[status.md]: crate::guide::status",
-    doc = "[timeout.md]: crate::guide::timeout",
-    doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
+    cfg_attr(
+        not(feature = "timeout"),
+        doc = "[timeout.md#how-it-works]: crate::guide::features"
+    ),
+    doc = "[timeout.md#how-it-works]: crate::timeout#how-it-works",
     doc = "[troubleshooting.md#everything-compiles-and-a-503-is-not-retried]: crate::guide::troubleshooting#everything-compiles-and-a-503-is-not-retried",
     doc = ""
 )]
@@ -1231,7 +1257,8 @@ pub mod operations {}
     doc = "[scatter.md]: crate::guide::scatter",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#overload]: crate::guide::servers#overload",
-    doc = "[timeout.md]: crate::guide::timeout",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
     doc = ""
 )]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/recipes.md"))]
@@ -1318,7 +1345,8 @@ pub mod releasing {}
     doc = "[mainstay::retry::RetryLayer::trust_keys]: crate::retry::RetryLayer::trust_keys",
     doc = "[measurements/figures.md#where-mainstay-loses]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[sdks.md]: crate::guide::sdks",
-    doc = "[timeout.md]: crate::guide::timeout",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/retry.md"))]
@@ -1413,7 +1441,8 @@ pub mod security {}
     doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
     doc = "[status.md]: crate::guide::status",
     doc = "[status.md#websockets-and-spawned-tasks]: crate::guide::status#websockets-and-spawned-tasks",
-    doc = "[timeout.md]: crate::guide::timeout",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
     doc = "[troubleshooting.md#with-from_fn]: crate::guide::troubleshooting#with-from_fn",
     doc = ""
@@ -1481,29 +1510,9 @@ pub mod status {}
 #[cfg_attr(doc, doc = include_str!("../docs/testing.md"))]
 pub mod testing {}
 
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[clients.md#presets]: crate::guide::clients#presets",
-    doc = "[databases.md]: crate::guide::databases",
-    doc = "[errors.md#has-the-request-run]: crate::guide::errors#has-the-request-run",
-    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
-    doc = "[idempotency.md]: crate::guide::idempotency",
-    cfg_attr(
-        not(feature = "deadline"),
-        doc = "[mainstay::deadline]: crate::guide::features"
-    ),
-    doc = "[mainstay::deadline]: crate::deadline",
-    cfg_attr(
-        not(feature = "timeout"),
-        doc = "[mainstay::timeout]: crate::guide::features"
-    ),
-    doc = "[mainstay::timeout]: crate::timeout",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/timeout.md"))]
-pub mod timeout {}
+#[cfg(doctest)]
+#[doc = include_str!("../docs/timeout.md")]
+mod timeout {}
 
 // mainstay-opentelemetry runs the code of this page.
 #[cfg_attr(
