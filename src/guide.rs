@@ -14,7 +14,7 @@
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[balancing.md]: crate::guide::balancing",
-    doc = "[batch-mode.md]: crate::guide::batch_mode",
+    doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[batching.md]: crate::guide::batching",
     doc = "[benchmarks.md]: crate::guide::benchmarks",
     doc = "[breaker.md]: crate::guide::breaker",
@@ -122,7 +122,7 @@
         doc = "[replication/register.md#in-a-partition]: https://docs.rs/mainstay-replication/latest/mainstay_replication/struct.Register.html#in-a-partition"
     ),
     doc = "[replication/register.md#in-a-partition]: crate::guide::elsewhere#crates-replication-docs-register-md",
-    doc = "[retry-storm.md]: crate::guide::retry_storm",
+    doc = "[retry-storm.md]: crate::guide::elsewhere#docs-retry-storm-md",
     doc = "[retry.md]: crate::guide::retry",
     doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
     cfg_attr(
@@ -231,25 +231,6 @@ pub mod any_service {}
 #[cfg_attr(doc, doc = include_str!("../docs/balancing.md"))]
 pub mod balancing {}
 
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[batching.md]: crate::guide::batching",
-    doc = "[clients.md]: crate::guide::clients",
-    doc = "[idempotency.md]: crate::guide::idempotency",
-    doc = "[limits.md]: crate::guide::limits",
-    cfg_attr(
-        not(feature = "retry"),
-        doc = "[mainstay::retry#batch-mode]: crate::guide::features"
-    ),
-    doc = "[mainstay::retry#batch-mode]: crate::retry#batch-mode",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/batch-mode.md"))]
-pub mod batch_mode {}
-
 // `e2e/recipes` runs the code of this page.
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/batching.md"))]
 pub mod batching {}
@@ -275,7 +256,7 @@ pub mod benchmarks {}
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[balancing.md]: crate::guide::balancing",
-    doc = "[batch-mode.md]: crate::guide::batch_mode",
+    doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#the-order]: crate::guide::clients#the-order",
     doc = "[databases.md]: crate::guide::databases",
@@ -346,7 +327,7 @@ pub mod breaker {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[batch-mode.md]: crate::guide::batch_mode",
+    doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[limits.md]: crate::guide::limits",
@@ -410,7 +391,7 @@ pub mod caching {}
     doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
     doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
-    doc = "[batch-mode.md#the-settings]: crate::guide::batch_mode#the-settings",
+    doc = "[batch-mode.md#the-settings]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[caching.md]: crate::guide::caching",
@@ -560,7 +541,7 @@ pub mod changelog {}
     doc = "",
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[balancing.md]: crate::guide::balancing",
-    doc = "[batch-mode.md]: crate::guide::batch_mode",
+    doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
@@ -768,7 +749,7 @@ pub mod degradation {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[batch-mode.md]: crate::guide::batch_mode",
+    doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
     doc = "[idempotency.md]: crate::guide::idempotency",
@@ -838,7 +819,7 @@ pub mod features {}
     doc = "[README.md]: crate",
     doc = "[README.md#a-reqwest-client]: crate#a-reqwest-client",
     doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
-    doc = "[batch-mode.md#the-settings]: crate::guide::batch_mode#the-settings",
+    doc = "[batch-mode.md#the-settings]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[breaker.md#a-timeout-of-your-own]: crate::guide::breaker#a-timeout-of-your-own",
     doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
     doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
@@ -1131,9 +1112,25 @@ pub mod limits {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[batching.md]: crate::guide::batching",
+    doc = "[clients.md]: crate::guide::clients",
+    doc = "[degradation.md]: crate::guide::degradation",
+    cfg_attr(not(feature = "retry"), doc = "[mainstay::retry#batch-mode]: crate::guide::features"),
+    doc = "[mainstay::retry#batch-mode]: crate::retry#batch-mode",
+    doc = "[retry.md]: crate::guide::retry",
+    doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
+    doc = include_str!("guide/storm.svg.txt"),
+    doc = ""
+)]
+#[cfg_attr(doc, doc = include_str!("../docs/outages.md"))]
+pub mod outages {}
+
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
-    doc = "[batch-mode.md]: crate::guide::batch_mode",
+    doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
     doc = "[breaker.md#the-textbook-breaker]: crate::guide::breaker#the-textbook-breaker",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
@@ -1174,7 +1171,7 @@ pub mod migrating {}
     doc = "",
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
     doc = "[balancing.md#ejections-that-end-without-a-successful-probe]: crate::guide::balancing#ejections-that-end-without-a-successful-probe",
-    doc = "[batch-mode.md#the-smallest-code]: crate::guide::batch_mode#the-smallest-code",
+    doc = "[batch-mode.md#the-smallest-code]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
@@ -1280,7 +1277,7 @@ pub mod releasing {}
     doc = "",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
-    doc = "[batch-mode.md]: crate::guide::batch_mode",
+    doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[bulkhead.md]: crate::guide::bulkhead",
     doc = "[clients.md#presets]: crate::guide::clients#presets",
     doc = "[clients.md#redirects]: crate::guide::clients#redirects",
@@ -1351,16 +1348,6 @@ pub mod releasing {}
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/retry.md"))]
 pub mod retry {}
-
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = include_str!("guide/storm.svg.txt"),
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/retry-storm.md"))]
-pub mod retry_storm {}
 
 // `e2e/recipes` runs the code of this page.
 #[cfg_attr(

@@ -15,7 +15,7 @@ const PAGES: [(&str, &str); 3] = [
 const PAGES_BY_SECTION: [(&str, &str); 15] = [
     ("", "../../docs/recipes.md"),
     ("any-service-", "../../docs/any-service.md"),
-    ("batch-mode-", "../../docs/batch-mode.md"),
+    ("outages-", "../../docs/outages.md"),
     ("clients-", "../../docs/clients.md"),
     ("first-steps-", "../../docs/first-steps.md"),
     ("grpc-", "../../docs/grpc.md"),

@@ -4,7 +4,7 @@
 mod batch_mode {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/batch-mode-the-settings.rs"));
+    include!(concat!(env!("OUT_DIR"), "/outages-the-settings.rs"));
 }
 
 mod batching {

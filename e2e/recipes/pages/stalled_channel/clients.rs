@@ -122,7 +122,7 @@ pub(super) const OF_THE_GUIDE: &[(&str, Wrap)] = &[
             stack().part(pool.handle()).build()?.boxed(pool),
         ))
     }),
-    ("batch-mode.md", |channel| {
+    ("outages.md", |channel| {
         let batch = RetryConfig::from(8).max_waiting(1000);
         Ok(Client::new(stack().retry(batch).build()?.boxed(channel)))
     }),
