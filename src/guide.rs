@@ -123,8 +123,13 @@
     ),
     doc = "[replication/register.md#in-a-partition]: crate::guide::elsewhere#crates-replication-docs-register-md",
     doc = "[retry-storm.md]: crate::guide::elsewhere#docs-retry-storm-md",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
+    cfg_attr(not(feature = "retry"), doc = "[retry.md]: crate::guide::features"),
+    doc = "[retry.md]: crate::retry",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#choose-the-errors]: crate::guide::features"
+    ),
+    doc = "[retry.md#choose-the-errors]: crate::retry#choose-the-errors",
     cfg_attr(
         docsrs,
         doc = "[saga/README.md]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html"
@@ -190,8 +195,13 @@
         doc = "[mainstay::idempotency::RunOnce]: crate::guide::features"
     ),
     doc = "[mainstay::idempotency::RunOnce]: crate::idempotency::RunOnce",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
+    cfg_attr(not(feature = "retry"), doc = "[retry.md]: crate::guide::features"),
+    doc = "[retry.md]: crate::retry",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#retry-a-write]: crate::guide::features"
+    ),
+    doc = "[retry.md#retry-a-write]: crate::retry#retry-a-write",
     doc = "[servers.md#all-six-layers]: crate::guide::servers#all-six-layers",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
@@ -223,7 +233,8 @@ pub mod any_service {}
     doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::breaker#clients-that-stay-locked-out",
     doc = "[measurements/balancing.md]: crate::guide::elsewhere#docs-measurements-balancing-md",
     doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
-    doc = "[retry.md]: crate::guide::retry",
+    cfg_attr(not(feature = "retry"), doc = "[retry.md]: crate::guide::features"),
+    doc = "[retry.md]: crate::retry",
     doc = "[status.md#probes]: crate::guide::status#probes",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = ""
@@ -509,8 +520,16 @@ pub mod caching {}
         doc = "[redis/README.md#a-cluster]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#a-cluster"
     ),
     doc = "[redis/README.md#a-cluster]: crate::guide::elsewhere#stores-redis-readme-md",
-    doc = "[retry.md#do-not-retry-timeouts]: crate::guide::retry#do-not-retry-timeouts",
-    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#do-not-retry-timeouts]: crate::guide::features"
+    ),
+    doc = "[retry.md#do-not-retry-timeouts]: crate::retry#do-not-retry-timeouts",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#retry-a-write]: crate::guide::features"
+    ),
+    doc = "[retry.md#retry-a-write]: crate::retry#retry-a-write",
     cfg_attr(
         docsrs,
         doc = "[saga/README.md]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html"
@@ -581,10 +600,23 @@ pub mod changelog {}
     doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
     doc = "[migrating.md#reqwest-retry]: crate::guide::migrating#reqwest-retry",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#a-key-from-a-caller]: crate::guide::retry#a-key-from-a-caller",
-    doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
-    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
+    cfg_attr(not(feature = "retry"), doc = "[retry.md]: crate::guide::features"),
+    doc = "[retry.md]: crate::retry",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#a-key-from-a-caller]: crate::guide::features"
+    ),
+    doc = "[retry.md#a-key-from-a-caller]: crate::retry#a-key-from-a-caller",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#choose-the-errors]: crate::guide::features"
+    ),
+    doc = "[retry.md#choose-the-errors]: crate::retry#choose-the-errors",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#retry-a-write]: crate::guide::features"
+    ),
+    doc = "[retry.md#retry-a-write]: crate::retry#retry-a-write",
     doc = "[sdks.md]: crate::guide::sdks",
     cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
     doc = "[timeout.md]: crate::timeout",
@@ -736,7 +768,11 @@ pub mod databases {}
     ),
     doc = "[mainstay::switch]: crate::switch",
     doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
-    doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#choose-the-errors]: crate::guide::features"
+    ),
+    doc = "[retry.md#choose-the-errors]: crate::retry#choose-the-errors",
     doc = "[status.md]: crate::guide::status",
     doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
     cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
@@ -762,8 +798,16 @@ pub mod degradation {}
     doc = "[mainstay::retry#causes]: crate::retry#causes",
     doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
-    doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
-    doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::features"
+    ),
+    doc = "[retry.md#a-stack-inside-another-stack]: crate::retry#a-stack-inside-another-stack",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#how-do-i]: crate::guide::features"
+    ),
+    doc = "[retry.md#how-do-i]: crate::retry#how-do-i",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
     doc = ""
 )]
@@ -866,8 +910,16 @@ pub mod features {}
         doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
     ),
     doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
-    doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
-    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#how-do-i]: crate::guide::features"
+    ),
+    doc = "[retry.md#how-do-i]: crate::retry#how-do-i",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#retry-a-write]: crate::guide::features"
+    ),
+    doc = "[retry.md#retry-a-write]: crate::retry#retry-a-write",
     doc = "[scheduled-jobs.md]: crate::guide::scheduled_jobs",
     doc = "[sdks.md]: crate::guide::sdks",
     doc = "[servers.md#all-six-layers]: crate::guide::servers#all-six-layers",
@@ -1025,7 +1077,8 @@ pub mod grpc {}
         doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
     ),
     doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
-    doc = "[retry.md]: crate::guide::retry",
+    cfg_attr(not(feature = "retry"), doc = "[retry.md]: crate::guide::features"),
+    doc = "[retry.md]: crate::retry",
     doc = "[servers.md#overload]: crate::guide::servers#overload",
     doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
@@ -1117,8 +1170,10 @@ pub mod limits {}
     doc = "[degradation.md]: crate::guide::degradation",
     cfg_attr(not(feature = "retry"), doc = "[mainstay::retry#batch-mode]: crate::guide::features"),
     doc = "[mainstay::retry#batch-mode]: crate::retry#batch-mode",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
+    cfg_attr(not(feature = "retry"), doc = "[retry.md]: crate::guide::features"),
+    doc = "[retry.md]: crate::retry",
+    cfg_attr(not(feature = "retry"), doc = "[retry.md#how-it-works]: crate::guide::features"),
+    doc = "[retry.md#how-it-works]: crate::retry#how-it-works",
     doc = include_str!("guide/storm.svg.txt"),
     doc = ""
 )]
@@ -1154,10 +1209,26 @@ pub mod outages {}
     doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#a-wait-from-an-error]: crate::guide::recipes#a-wait-from-an-error",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
-    doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
-    doc = "[retry.md#defaults]: crate::guide::retry#defaults",
-    doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
-    doc = "[retry.md#how-it-works]: crate::guide::retry#how-it-works",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#choose-the-errors]: crate::guide::features"
+    ),
+    doc = "[retry.md#choose-the-errors]: crate::retry#choose-the-errors",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#defaults]: crate::guide::features"
+    ),
+    doc = "[retry.md#defaults]: crate::retry#defaults",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#how-do-i]: crate::guide::features"
+    ),
+    doc = "[retry.md#how-do-i]: crate::retry#how-do-i",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#how-it-works]: crate::guide::features"
+    ),
+    doc = "[retry.md#how-it-works]: crate::retry#how-it-works",
     doc = "[servers.md#overload]: crate::guide::servers#overload",
     doc = "[servers.md#the-order]: crate::guide::servers#the-order",
     doc = "[troubleshooting.md#a-builder-method-in-an-if]: crate::guide::troubleshooting#a-builder-method-in-an-if",
@@ -1217,10 +1288,23 @@ pub mod migrating {}
     doc = "[mainstay::telemetry]: crate::telemetry",
     doc = "[mainstay::transport]: crate::transport",
     doc = "[measurements/recovery.md]: crate::guide::elsewhere#docs-measurements-recovery-md",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#a-key-from-a-caller]: crate::guide::retry#a-key-from-a-caller",
-    doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
-    doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
+    cfg_attr(not(feature = "retry"), doc = "[retry.md]: crate::guide::features"),
+    doc = "[retry.md]: crate::retry",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#a-key-from-a-caller]: crate::guide::features"
+    ),
+    doc = "[retry.md#a-key-from-a-caller]: crate::retry#a-key-from-a-caller",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#choose-the-errors]: crate::guide::features"
+    ),
+    doc = "[retry.md#choose-the-errors]: crate::retry#choose-the-errors",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#how-do-i]: crate::guide::features"
+    ),
+    doc = "[retry.md#how-do-i]: crate::retry#how-do-i",
     doc = "[servers.md]: crate::guide::servers",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[settings.toml]: crate::guide::layer_settings",
@@ -1272,82 +1356,9 @@ pub mod recipes {}
 #[cfg_attr(doc, doc = include_str!("../docs/releasing.md"))]
 pub mod releasing {}
 
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
-    doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
-    doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
-    doc = "[clients.md#presets]: crate::guide::clients#presets",
-    doc = "[clients.md#redirects]: crate::guide::clients#redirects",
-    doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
-    doc = "[databases.md]: crate::guide::databases",
-    doc = "[errors.md#has-the-request-run]: crate::guide::errors#has-the-request-run",
-    doc = "[errors.md#why-did-it-fail]: crate::guide::errors#why-did-it-fail",
-    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
-    doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
-    doc = "[idempotency.md]: crate::guide::idempotency",
-    cfg_attr(
-        not(feature = "http"),
-        doc = "[mainstay::http::ByStatus]: crate::guide::features"
-    ),
-    doc = "[mainstay::http::ByStatus]: crate::http::ByStatus",
-    cfg_attr(
-        not(feature = "retry"),
-        doc = "[mainstay::retry]: crate::guide::features"
-    ),
-    doc = "[mainstay::retry]: crate::retry",
-    cfg_attr(
-        not(feature = "retry"),
-        doc = "[mainstay::retry#which-requests-are-sent-again]: crate::guide::features"
-    ),
-    doc = "[mainstay::retry#which-requests-are-sent-again]: crate::retry#which-requests-are-sent-again",
-    cfg_attr(
-        not(feature = "retry"),
-        doc = "[mainstay::retry::Nested]: crate::guide::features"
-    ),
-    doc = "[mainstay::retry::Nested]: crate::retry::Nested",
-    cfg_attr(
-        not(feature = "retry"),
-        doc = "[mainstay::retry::RetryConfig::retry_timeouts]: crate::guide::features"
-    ),
-    doc = "[mainstay::retry::RetryConfig::retry_timeouts]: crate::retry::RetryConfig::retry_timeouts",
-    cfg_attr(
-        not(feature = "retry"),
-        doc = "[mainstay::retry::RetryLayer::retry_methods]: crate::guide::features"
-    ),
-    cfg_attr(
-        not(feature = "http"),
-        doc = "[mainstay::retry::RetryLayer::retry_methods]: crate::guide::features"
-    ),
-    doc = "[mainstay::retry::RetryLayer::retry_methods]: crate::retry::RetryLayer::retry_methods",
-    cfg_attr(
-        not(feature = "retry"),
-        doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::guide::features"
-    ),
-    cfg_attr(
-        not(feature = "http"),
-        doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::guide::features"
-    ),
-    doc = "[mainstay::retry::RetryLayer::retry_statuses]: crate::retry::RetryLayer::retry_statuses",
-    cfg_attr(
-        not(feature = "retry"),
-        doc = "[mainstay::retry::RetryLayer::trust_keys]: crate::guide::features"
-    ),
-    cfg_attr(
-        not(feature = "http"),
-        doc = "[mainstay::retry::RetryLayer::trust_keys]: crate::guide::features"
-    ),
-    doc = "[mainstay::retry::RetryLayer::trust_keys]: crate::retry::RetryLayer::trust_keys",
-    doc = "[measurements/figures.md#where-mainstay-loses]: crate::guide::elsewhere#docs-measurements-figures-md",
-    doc = "[sdks.md]: crate::guide::sdks",
-    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
-    doc = "[timeout.md]: crate::timeout",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/retry.md"))]
-pub mod retry {}
+#[cfg(doctest)]
+#[doc = include_str!("../docs/retry.md")]
+mod retry {}
 
 // `e2e/recipes` runs the code of this page.
 #[cfg_attr(
@@ -1424,8 +1435,16 @@ pub mod security {}
     ),
     doc = "[mainstay::http::RespondLayer]: crate::http::RespondLayer",
     doc = "[migrating.md#towers-layers-in-axum]: crate::guide::migrating#towers-layers-in-axum",
-    doc = "[retry.md#a-key-from-a-caller]: crate::guide::retry#a-key-from-a-caller",
-    doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#a-key-from-a-caller]: crate::guide::features"
+    ),
+    doc = "[retry.md#a-key-from-a-caller]: crate::retry#a-key-from-a-caller",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::features"
+    ),
+    doc = "[retry.md#a-stack-inside-another-stack]: crate::retry#a-stack-inside-another-stack",
     doc = "[status.md]: crate::guide::status",
     doc = "[status.md#websockets-and-spawned-tasks]: crate::guide::status#websockets-and-spawned-tasks",
     cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
@@ -1552,8 +1571,13 @@ pub mod tracing {}
     doc = "[operations.md#logs]: crate::guide::operations#logs",
     doc = "[recipes.md#a-custom-classifier]: crate::guide::recipes#a-custom-classifier",
     doc = "[recipes.md#reqwest-012]: crate::guide::recipes#reqwest-012",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#a-key-from-a-caller]: crate::guide::retry#a-key-from-a-caller",
+    cfg_attr(not(feature = "retry"), doc = "[retry.md]: crate::guide::features"),
+    doc = "[retry.md]: crate::retry",
+    cfg_attr(
+        not(feature = "retry"),
+        doc = "[retry.md#a-key-from-a-caller]: crate::guide::features"
+    ),
+    doc = "[retry.md#a-key-from-a-caller]: crate::retry#a-key-from-a-caller",
     doc = "[sdks.md#an-sdk-without-retries]: crate::guide::sdks#an-sdk-without-retries",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",

@@ -3,7 +3,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use tokio::time::sleep;
 
-use super::{ledger_stack, write_once};
+use super::{ledger_stack, write_once, write_with_retries};
 use crate::ms;
 
 #[tokio::test(start_paused = true)]
@@ -21,7 +21,7 @@ async fn only_a_refused_write_is_sent_again() {
             sleep(ms(millis)).await;
             Ok(reply?)
         };
-        let result = write_once(&ledger_stack().unwrap(), write).await;
+        let result = write_with_retries(&ledger_stack().unwrap(), write).await;
         assert_eq!(result.is_ok(), succeeds, "{reply:?} after {millis} ms");
         assert_eq!(
             attempts.into_inner(),
@@ -29,4 +29,23 @@ async fn only_a_refused_write_is_sent_again() {
             "{reply:?} after {millis} ms"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reset_connections_open_the_circuit() {
+    let ledger = ledger_stack().unwrap();
+    let attempts = AtomicU32::new(0);
+    let write = || async {
+        attempts.fetch_add(1, Relaxed);
+        sleep(ms(50)).await;
+        Err(std::io::Error::from(ErrorKind::ConnectionReset))
+    };
+    write_once(&ledger, write).await.unwrap_err();
+    assert_eq!(attempts.load(Relaxed), 1);
+
+    for _ in 0..500 {
+        write_once(&ledger, write).await.unwrap_err();
+    }
+    let sent = attempts.load(Relaxed);
+    assert!(sent < 100, "{sent} writes were sent");
 }
