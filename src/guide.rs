@@ -18,7 +18,11 @@
     doc = "[batching.md]: crate::guide::batching",
     doc = "[benchmarks.md]: crate::guide::benchmarks",
     doc = "[breaker.md]: crate::guide::breaker",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md]: crate::bulkhead",
     doc = "[caching.md]: crate::guide::caching",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[consumers.md]: crate::guide::consumers",
@@ -160,7 +164,11 @@
     all(doc, not(doctest)),
     doc = "",
     doc = "[breaker.md]: crate::guide::breaker",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md]: crate::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[consumers.md]: crate::guide::consumers",
     doc = "[databases.md]: crate::guide::databases",
@@ -268,7 +276,11 @@ pub mod benchmarks {}
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[balancing.md]: crate::guide::balancing",
     doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md]: crate::bulkhead",
     doc = "[clients.md#the-order]: crate::guide::clients#the-order",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
@@ -335,46 +347,9 @@ pub mod benchmarks {}
 #[cfg_attr(doc, doc = include_str!("../docs/breaker.md"))]
 pub mod breaker {}
 
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
-    doc = "[breaker.md]: crate::guide::breaker",
-    doc = "[databases.md]: crate::guide::databases",
-    doc = "[limits.md]: crate::guide::limits",
-    doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
-    cfg_attr(
-        not(feature = "bulkhead"),
-        doc = "[mainstay::bulkhead]: crate::guide::features"
-    ),
-    doc = "[mainstay::bulkhead]: crate::bulkhead",
-    cfg_attr(
-        not(feature = "bulkhead"),
-        doc = "[mainstay::bulkhead#adaptive-limit]: crate::guide::features"
-    ),
-    doc = "[mainstay::bulkhead#adaptive-limit]: crate::bulkhead#adaptive-limit",
-    cfg_attr(
-        not(feature = "bulkhead"),
-        doc = "[mainstay::bulkhead::BulkheadConfig::queue]: crate::guide::features"
-    ),
-    doc = "[mainstay::bulkhead::BulkheadConfig::queue]: crate::bulkhead::BulkheadConfig::queue",
-    cfg_attr(
-        not(feature = "bulkhead"),
-        doc = "[mainstay::bulkhead::BulkheadLayer#what-you-will-see]: crate::guide::features"
-    ),
-    doc = "[mainstay::bulkhead::BulkheadLayer#what-you-will-see]: crate::bulkhead::BulkheadLayer#what-you-will-see",
-    cfg_attr(
-        not(feature = "bulkhead"),
-        doc = "[mainstay::bulkhead::SharedPermit]: crate::guide::features"
-    ),
-    doc = "[mainstay::bulkhead::SharedPermit]: crate::bulkhead::SharedPermit",
-    doc = "[mainstay::context::Priority]: crate::context::Priority",
-    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
-    doc = "[timeout.md]: crate::timeout",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/bulkhead.md"))]
-pub mod bulkhead {}
+#[cfg(doctest)]
+#[doc = include_str!("../docs/bulkhead.md")]
+mod bulkhead {}
 
 #[cfg_attr(
     all(doc, not(doctest)),
@@ -404,7 +379,11 @@ pub mod caching {}
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
     doc = "[batch-mode.md#the-settings]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md]: crate::bulkhead",
     doc = "[caching.md]: crate::guide::caching",
     doc = "[caching.md#any-request-and-any-result]: crate::guide::caching#any-request-and-any-result",
     doc = "[caching.md#gateways]: crate::guide::caching#gateways",
@@ -563,7 +542,11 @@ pub mod changelog {}
     doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md]: crate::bulkhead",
     doc = "[caching.md]: crate::guide::caching",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[degradation.md]: crate::guide::degradation",
@@ -866,7 +849,11 @@ pub mod features {}
     doc = "[batch-mode.md#the-settings]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[breaker.md#a-timeout-of-your-own]: crate::guide::breaker#a-timeout-of-your-own",
     doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
-    doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md#how-do-i]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md#how-do-i]: crate::bulkhead#how-do-i",
     doc = "[clients.md#several-services]: crate::guide::clients#several-services",
     doc = "[consumers.md]: crate::guide::consumers",
     doc = "[coordination.md#a-quorum-of-your-own-nodes]: crate::guide::coordination#a-quorum-of-your-own-nodes",
@@ -1017,7 +1004,11 @@ pub mod grpc {}
     doc = "",
     doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
     doc = "[any-service.md#duplicates]: crate::guide::any_service#duplicates",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md]: crate::bulkhead",
     doc = "[consumers.md]: crate::guide::consumers",
     doc = "[errors.md#was-the-service-down]: crate::guide::errors#was-the-service-down",
     doc = "[first-steps.md#the-client]: crate::guide::first_steps#the-client",
@@ -1114,8 +1105,16 @@ pub mod layers {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
-    doc = "[bulkhead.md#defaults]: crate::guide::bulkhead#defaults",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md]: crate::bulkhead",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md#defaults]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md#defaults]: crate::bulkhead#defaults",
     doc = "[clients.md]: crate::guide::clients",
     cfg_attr(
         not(feature = "hedge"),
@@ -1245,7 +1244,11 @@ pub mod migrating {}
     doc = "[batch-mode.md#the-smallest-code]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[breaker.md]: crate::guide::breaker",
     doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md]: crate::bulkhead",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[coordination.md#how-do-i]: crate::guide::coordination#how-do-i",
     doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
@@ -1413,8 +1416,16 @@ pub mod security {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
-    doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md]: crate::bulkhead",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md#how-do-i]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md#how-do-i]: crate::bulkhead#how-do-i",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[examples/six_layers.rs]: crate::guide::elsewhere#examples-six_layers-rs",
     doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",

@@ -1,35 +1,51 @@
 //! Limits the number of concurrent calls, with an optional bounded queue.
 //!
-//! Start with [the guide](crate::guide::bulkhead), which shows how to choose the limit. This page
-//! is the reference.
+#![cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[breaker.md]: crate::guide::breaker",
+    doc = "[databases.md]: crate::guide::databases",
+    doc = "[limits.md]: crate::guide::limits",
+    doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead#adaptive-limit]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead#adaptive-limit]: crate::bulkhead#adaptive-limit",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead::BulkheadConfig]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead::BulkheadConfig]: crate::bulkhead::BulkheadConfig",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead::BulkheadConfig::queue]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead::BulkheadConfig::queue]: crate::bulkhead::BulkheadConfig::queue",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead::BulkheadLayer]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead::BulkheadLayer]: crate::bulkhead::BulkheadLayer",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead::BulkheadLayer#what-you-will-see]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead::BulkheadLayer#what-you-will-see]: crate::bulkhead::BulkheadLayer#what-you-will-see",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[mainstay::bulkhead::SharedPermit]: crate::guide::features"
+    ),
+    doc = "[mainstay::bulkhead::SharedPermit]: crate::bulkhead::SharedPermit",
+    doc = "[mainstay::context::Priority]: crate::context::Priority",
+    doc = "[outages.md#batch-mode]: crate::guide::outages#batch-mode",
+    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
+    doc = "[timeout.md]: crate::timeout",
+    doc = ""
+)]
+#![cfg_attr(all(doc, not(doctest)), doc = include_str!("../../docs/bulkhead.md"))]
 //!
-//! Use a bulkhead
-//!
-//! - in front of every dependency that can become slow, one for each. Otherwise, calls that wait
-//!   for one slow dependency can use up all your memory, connections and tasks.
-//! - on a server, in front of work with limited capacity.
-//!
-//! Do **not** use it
-//!
-//! - to limit calls per second: it counts calls in flight, however long each takes.
-//! - to end calls that hang: that needs a [`timeout`](crate::timeout). Every bulkhead needs one
-//!   inside it.
-//!
-//! ```
-//! use mainstay::bulkhead::BulkheadLayer;
-//! # use tower::{BoxError, ServiceBuilder, ServiceExt};
-//!
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), BoxError> {
-//! let bulkhead = BulkheadLayer::new("ledger", 10)?; // at most 10 calls at a time
-//! let ledger = ServiceBuilder::new()
-//!     .layer(bulkhead)
-//!     .service_fn(|n: u32| async move { Ok::<_, BoxError>(n) });
-//! assert_eq!(ledger.oneshot(7).await?, 7);
-//! # Ok(())
-//! # }
-//! ```
-//!
+//! # The layer alone
 //! With one permit and a queue of one, the first call runs, the second waits and the third is
 //! rejected:
 //!
@@ -91,7 +107,8 @@
 //! The cost of a wait does not depend on the number of waiting calls.
 //!
 //! # Adaptive limit
-//! With [`adaptive`](BulkheadConfig::adaptive), the bulkhead finds its limit itself:
+//! With [`adaptive`](BulkheadConfig::adaptive), the bulkhead finds its limit itself. It lowers the
+//! limit only if the service is overloaded, and keeps it low only while that helps.
 //!
 //! ```
 //! use mainstay::bulkhead::BulkheadConfig;
@@ -104,13 +121,14 @@
 //! # Ok::<(), mainstay::ConfigError>(())
 //! ```
 //!
-//! The limit starts at `concurrency`. The bulkhead measures the calls in *windows*, each of at
-//! least 50 calls and 250 ms. It compares their mean latency with the *baseline*, the latency when
-//! requests are not queueing inside the service. A window is *slow* if its calls take more than 2.5
-//! times the baseline. After each window, the bulkhead either keeps the limit, or sets it to
-//! between half and twice the number of calls that were in flight.
+//! The limit starts at `concurrency`, and never falls below `min_concurrency`. The bulkhead
+//! measures the calls in *windows*, each of at least 50 calls and 250 ms. It compares their mean
+//! latency with the *baseline*, the latency when requests are not queueing inside the service. A
+//! window is *slow* if its calls take more than 2.5 times the baseline. After each window, the
+//! bulkhead either keeps the limit, or sets it to between half and twice the number of calls that
+//! were in flight.
 //!
-//! **The limit falls** in these cases:
+//! The limit falls in these cases:
 //!
 //! - Most calls of a window time out or get an overload response, such as a 503. Outside a `Stack`,
 //!   the layer needs a [classifier](BulkheadLayer::classify) to recognise such a response.
@@ -123,16 +141,16 @@
 //!   whether requests are queueing. This experiment rejects calls, so it is rare: the bulkhead must
 //!   first have seen 15,000 calls, plus 600 for each call in flight.
 //!
-//! **After lowering the limit for slow calls, the bulkhead checks whether that helped.** If the
+//! After lowering the limit for slow calls, the bulkhead checks whether that helped. If the
 //! calls are no faster, the service itself has become slower, and the limit returns to its earlier
 //! value. Such an experiment rejects calls for a few times the latency of a call. It is repeated
 //! whenever the calls become slower still. If 150 consecutive windows stay slow afterwards, the
 //! bulkhead takes a new baseline from them.
 //!
-//! **The limit grows** after any other window in which more than half of the permits were in use.
+//! The limit grows after any other window in which more than half of the permits were in use.
 //! It returns to `concurrency` after 20 consecutive windows in which it was not reached.
 //!
-//! **The limit resets after an overload.** A call is *under pressure* if it gets an overload
+//! The limit resets after an overload. A call is *under pressure* if it gets an overload
 //! response, or if it takes over twice the baseline while all permits are in use.
 //!
 //! - The limit returns to `concurrency`, and all measurements are dropped, 55 s after the start of
@@ -143,8 +161,8 @@
 //! - A window that has too few calls after 55 s is discarded, once no call is in flight. So a
 //!   client with few calls never lowers its limit.
 //!
-//! Cancelled calls and other failures are not measured. A [`queue`](BulkheadConfig::queue) keeps
-//! short bursts from being rejected.
+//! Cancelled calls and other failures, such as 500 and 429, are not measured. A
+//! [`queue`](BulkheadConfig::queue) keeps short bursts from being rejected.
 //!
 //! Several clients of one service can each have an adaptive limit. Keep the sum of their
 //! `min_concurrency` near the capacity of the service, or below it. An adaptive limit on the server
@@ -180,17 +198,15 @@
 //! ```
 //!
 //! # Scheduler lag
-//! CPU-bound handlers never fill a bulkhead, because new requests wait in tokio and in the kernel
-//! before any layer sees them. So a server's bulkhead also measures the *lag*: how long runnable
-//! tasks have waited for the current thread. It rejects calls while the lag is above
-//! [`max_lag`](BulkheadConfig::max_lag).
+//! The *lag* is how long runnable tasks have waited for the current thread. The bulkhead rejects
+//! calls while it is above [`max_lag`](BulkheadConfig::max_lag).
 //!
 //! Three things change that threshold:
 //!
-//! - **A deadline lowers it** to half of the call's remaining time, but not below 100 ms.
-//! - **A priority scales it,** also without `by_priority`. A critical call tolerates three times
+//! - A deadline lowers it to half of the call's remaining time, but not below 100 ms.
+//! - A priority scales it, also without `by_priority`. A critical call tolerates three times
 //!   the lag of a normal call, a low call three quarters, and a background call half.
-//! - **An overload halves it.** That lasts for twice the lag limit after the latest rejection for
+//! - An overload halves it. That lasts for twice the lag limit after the latest rejection for
 //!   lag, and for at least 1 s. During that time, the expected CPU time of newly admitted calls
 //!   counts as lag too.
 //!
@@ -242,26 +258,6 @@
 //! | [`QueueTimeout`](crate::Kind::QueueTimeout) | `No` | no permit became free within `max_wait`, or within `backlog_wait` during a backlog | when to retry |
 //! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the deadline passed before the inner service was called | the limit and the elapsed time |
 //!
-//! # Defaults
-//! | Setting | Default | Range |
-//! |---|---|---|
-//! | [`concurrency`](BulkheadConfig::concurrency) | 1000; 10 000 for a fixed limit in a client stack; at least `min_concurrency` for an adaptive limit | at least 1 |
-//! | [`adaptive`](BulkheadConfig::adaptive) | `false` | |
-//! | [`min_concurrency`](BulkheadConfig::min_concurrency) | 8 | at least 1 |
-//! | [`queue`](BulkheadConfig::queue) | 0: reject immediately; `concurrency` if `max_wait`, `backlog_wait` or `order` is set | any |
-//! | [`max_wait`](BulkheadConfig::max_wait) | 1 s, or a longer `backlog_wait` | above zero; [`Duration::MAX`](std::time::Duration::MAX) means no limit, with FIFO and without priorities only |
-//! | [`order`](BulkheadConfig::order) | [`Order::Fifo`] | |
-//! | [`retry_hint`](BulkheadConfig::retry_hint) | 1 s | above zero |
-//! | [`by_priority`](BulkheadConfig::by_priority) | `false` | |
-//! | [`backlog_wait`](BulkheadConfig::backlog_wait) | no limit but `max_wait` | above zero |
-//! | [`backlog_after`](BulkheadConfig::backlog_after) | 100 ms | any |
-//! | [`max_lag`](BulkheadConfig::max_lag) | 2 s in the stack of a server, otherwise no limit | above zero |
-//! | [`key_concurrency`](BulkheadConfig::key_concurrency) | three quarters of the sum of `concurrency` and `queue`, once a second key has called | at least 1 |
-//! | [`trial`](BulkheadConfig::trial) | `false` | `true` needs a fixed limit without a queue |
-//!
-//! A setting that cannot take effect, such as `max_wait` with `queue = 0`, is logged as a warning
-//! and shown on the status page.
-//!
 //! # Telemetry
 //! | Metric | Meaning |
 //! |---|---|
@@ -274,23 +270,18 @@
 //! | `mainstay_bulkhead_waiting` | gauge: calls in the queue, and calls that were granted a permit but have not been polled since |
 //! | `mainstay_bulkhead_wait_seconds` | histogram: time in the queue until a permit or a rejection; only for calls that were queued |
 //!
-//! **The permits of all bulkheads with one name or family add up, including idle ones.** A builder
+//! The permits of all bulkheads with one name or family add up, including idle ones. A builder
 //! that you keep counts, and so does the overflow stack of a `PerKeyLayer`. So the saturation can
 //! stay below 100 % while a bulkhead is full, as for a single slow host.
 //!
-//! # Anti-patterns
-//! - **One bulkhead around two dependencies:** the slow one takes the permits of the other.
-//! - **A large queue:** it turns overload into latency. By the time a long-queued call runs, its
-//!   caller has given up. A queue is for bursts; its length should be a fraction of `concurrency`.
-//! - **A limit that no test has reached:** it limits nothing. Set it to the concurrency at which
-//!   the dependency still responds well, or slightly above the highest number in flight in normal
-//!   operation.
+//! A setting that cannot take effect, such as `max_wait` with `queue = 0`, is logged as a warning
+//! and shown on the status page.
 //!
 //! # In a stack
 //! Place the bulkhead
 //!
 //! - inside the retry layer, so that a call holds no permit while it waits for a retry
-//!   ([except with `UntilBodyEnd`](crate::guide::bulkhead#how-it-works)),
+//!   ([except with `UntilBodyEnd`](#how-it-works)),
 //! - outside the breaker and the attempt timeout, so that waiting for a permit does not count as a
 //!   failure of the service.
 
