@@ -17,7 +17,8 @@
     doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[batching.md]: crate::guide::batching",
     doc = "[benchmarks.md]: crate::guide::benchmarks",
-    doc = "[breaker.md]: crate::guide::breaker",
+    cfg_attr(not(feature = "breaker"), doc = "[breaker.md]: crate::guide::features"),
+    doc = "[breaker.md]: crate::breaker",
     cfg_attr(
         not(feature = "bulkhead"),
         doc = "[bulkhead.md]: crate::guide::features"
@@ -163,7 +164,8 @@
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[breaker.md]: crate::guide::breaker",
+    cfg_attr(not(feature = "breaker"), doc = "[breaker.md]: crate::guide::features"),
+    doc = "[breaker.md]: crate::breaker",
     cfg_attr(
         not(feature = "bulkhead"),
         doc = "[bulkhead.md]: crate::guide::features"
@@ -269,83 +271,9 @@ pub mod batching {}
 #[cfg_attr(doc, doc = include_str!("../docs/benchmarks.md"))]
 pub mod benchmarks {}
 
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
-    doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
-    doc = "[balancing.md]: crate::guide::balancing",
-    doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
-    cfg_attr(
-        not(feature = "bulkhead"),
-        doc = "[bulkhead.md]: crate::guide::features"
-    ),
-    doc = "[bulkhead.md]: crate::bulkhead",
-    doc = "[clients.md#the-order]: crate::guide::clients#the-order",
-    doc = "[databases.md]: crate::guide::databases",
-    doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
-    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
-    doc = "[grpc.md#errors]: crate::guide::grpc#errors",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker]: crate::breaker",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::breaker#clients-that-stay-locked-out",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker#idempotency-keys]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker#idempotency-keys]: crate::breaker#idempotency-keys",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker::BreakerConfig::forget_failures]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker::BreakerConfig::forget_failures]: crate::breaker::BreakerConfig::forget_failures",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker::BreakerConfig::overdue_factor]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker::BreakerConfig::overdue_factor]: crate::breaker::BreakerConfig::overdue_factor",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker::BreakerConfig::textbook]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker::BreakerConfig::textbook]: crate::breaker::BreakerConfig::textbook",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker::BreakerLayer#what-you-will-see]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker::BreakerLayer#what-you-will-see]: crate::breaker::BreakerLayer#what-you-will-see",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker::Cancelled]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker::Cancelled]: crate::breaker::Cancelled",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker::Rule]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker::Rule]: crate::breaker::Rule",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker::Rule#outages]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker::Rule#outages]: crate::breaker::Rule#outages",
-    doc = "[migrating.md#circuit-breakers]: crate::guide::migrating#circuit-breakers",
-    doc = "[operations.md#logs]: crate::guide::operations#logs",
-    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
-    doc = "[status.md#which-checks-are-essential]: crate::guide::status#which-checks-are-essential",
-    cfg_attr(not(feature = "timeout"), doc = "[timeout.md]: crate::guide::features"),
-    doc = "[timeout.md]: crate::timeout",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/breaker.md"))]
-pub mod breaker {}
+#[cfg(doctest)]
+#[doc = include_str!("../docs/breaker.md")]
+mod breaker {}
 
 #[cfg(doctest)]
 #[doc = include_str!("../docs/bulkhead.md")]
@@ -378,7 +306,11 @@ pub mod caching {}
     doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
     doc = "[batch-mode.md#the-settings]: crate::guide::elsewhere#docs-batch-mode-md",
-    doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::features"
+    ),
+    doc = "[breaker.md#a-first-call-that-always-fails]: crate::breaker#a-first-call-that-always-fails",
     cfg_attr(
         not(feature = "bulkhead"),
         doc = "[bulkhead.md]: crate::guide::features"
@@ -540,8 +472,13 @@ pub mod changelog {}
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[balancing.md]: crate::guide::balancing",
     doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
-    doc = "[breaker.md]: crate::guide::breaker",
-    doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
+    cfg_attr(not(feature = "breaker"), doc = "[breaker.md]: crate::guide::features"),
+    doc = "[breaker.md]: crate::breaker",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[breaker.md#how-do-i]: crate::guide::features"
+    ),
+    doc = "[breaker.md#how-do-i]: crate::breaker#how-do-i",
     cfg_attr(
         not(feature = "bulkhead"),
         doc = "[bulkhead.md]: crate::guide::features"
@@ -847,8 +784,16 @@ pub mod features {}
     doc = "[README.md#a-reqwest-client]: crate#a-reqwest-client",
     doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
     doc = "[batch-mode.md#the-settings]: crate::guide::elsewhere#docs-batch-mode-md",
-    doc = "[breaker.md#a-timeout-of-your-own]: crate::guide::breaker#a-timeout-of-your-own",
-    doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[breaker.md#a-timeout-of-your-own]: crate::guide::features"
+    ),
+    doc = "[breaker.md#a-timeout-of-your-own]: crate::breaker#a-timeout-of-your-own",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[breaker.md#how-do-i]: crate::guide::features"
+    ),
+    doc = "[breaker.md#how-do-i]: crate::breaker#how-do-i",
     cfg_attr(
         not(feature = "bulkhead"),
         doc = "[bulkhead.md#how-do-i]: crate::guide::features"
@@ -943,7 +888,8 @@ pub mod frameworks {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[breaker.md]: crate::guide::breaker",
+    cfg_attr(not(feature = "breaker"), doc = "[breaker.md]: crate::guide::features"),
+    doc = "[breaker.md]: crate::breaker",
     doc = "[degradation.md]: crate::guide::degradation",
     doc = "[errors.md]: crate::guide::errors",
     doc = "[examples/grpc/README.md]: crate::guide::elsewhere#examples-grpc-readme-md",
@@ -1185,8 +1131,16 @@ pub mod outages {}
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
-    doc = "[breaker.md#how-do-i]: crate::guide::breaker#how-do-i",
-    doc = "[breaker.md#the-textbook-breaker]: crate::guide::breaker#the-textbook-breaker",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[breaker.md#how-do-i]: crate::guide::features"
+    ),
+    doc = "[breaker.md#how-do-i]: crate::breaker#how-do-i",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[breaker.md#the-textbook-breaker]: crate::guide::features"
+    ),
+    doc = "[breaker.md#the-textbook-breaker]: crate::breaker#the-textbook-breaker",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[clients.md#uploads-and-downloads]: crate::guide::clients#uploads-and-downloads",
     doc = "[databases.md]: crate::guide::databases",
@@ -1242,8 +1196,13 @@ pub mod migrating {}
     doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
     doc = "[balancing.md#ejections-that-end-without-a-successful-probe]: crate::guide::balancing#ejections-that-end-without-a-successful-probe",
     doc = "[batch-mode.md#the-smallest-code]: crate::guide::elsewhere#docs-batch-mode-md",
-    doc = "[breaker.md]: crate::guide::breaker",
-    doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
+    cfg_attr(not(feature = "breaker"), doc = "[breaker.md]: crate::guide::features"),
+    doc = "[breaker.md]: crate::breaker",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::features"
+    ),
+    doc = "[breaker.md#a-first-call-that-always-fails]: crate::breaker#a-first-call-that-always-fails",
     cfg_attr(
         not(feature = "bulkhead"),
         doc = "[bulkhead.md]: crate::guide::features"
@@ -1368,7 +1327,8 @@ mod retry {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[balancing.md]: crate::guide::balancing",
-    doc = "[breaker.md]: crate::guide::breaker",
+    cfg_attr(not(feature = "breaker"), doc = "[breaker.md]: crate::guide::features"),
+    doc = "[breaker.md]: crate::breaker",
     doc = ""
 )]
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/scatter.md"))]

@@ -1,27 +1,103 @@
 //! A circuit breaker: rejects calls while the inner service fails, so that callers do not wait and
 //! the service can recover.
 //!
-//! Start with [the guide](crate::guide::breaker), which helps you choose between the default and
-//! the textbook breaker. This page is the reference.
+#![cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
+    doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
+    doc = "[balancing.md]: crate::guide::balancing",
+    cfg_attr(
+        not(feature = "bulkhead"),
+        doc = "[bulkhead.md]: crate::guide::features"
+    ),
+    doc = "[bulkhead.md]: crate::bulkhead",
+    doc = "[clients.md#the-order]: crate::guide::clients#the-order",
+    doc = "[databases.md]: crate::guide::databases",
+    doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
+    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
+    doc = "[grpc.md#errors]: crate::guide::grpc#errors",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#callers-with-short-deadlines]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#callers-with-short-deadlines]: crate::breaker#callers-with-short-deadlines",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::breaker#clients-that-stay-locked-out",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#idempotency-keys]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#idempotency-keys]: crate::breaker#idempotency-keys",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#states]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#states]: crate::breaker#states",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker#the-extra-probe]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker#the-extra-probe]: crate::breaker#the-extra-probe",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::BreakerConfig]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::BreakerConfig]: crate::breaker::BreakerConfig",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::BreakerConfig::forget_failures]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::BreakerConfig::forget_failures]: crate::breaker::BreakerConfig::forget_failures",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::BreakerConfig::overdue_factor]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::BreakerConfig::overdue_factor]: crate::breaker::BreakerConfig::overdue_factor",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::BreakerConfig::textbook]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::BreakerConfig::textbook]: crate::breaker::BreakerConfig::textbook",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::BreakerLayer]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::BreakerLayer]: crate::breaker::BreakerLayer",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::BreakerLayer#what-you-will-see]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::BreakerLayer#what-you-will-see]: crate::breaker::BreakerLayer#what-you-will-see",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::Cancelled]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::Cancelled]: crate::breaker::Cancelled",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::Rule]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::Rule]: crate::breaker::Rule",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::Rule#outages]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::Rule#outages]: crate::breaker::Rule#outages",
+    doc = "[migrating.md#circuit-breakers]: crate::guide::migrating#circuit-breakers",
+    doc = "[operations.md#logs]: crate::guide::operations#logs",
+    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
+    doc = "[outages.md#batch-mode]: crate::guide::outages#batch-mode",
+    doc = "[status.md#which-checks-are-essential]: crate::guide::status#which-checks-are-essential",
+    doc = ""
+)]
+#![cfg_attr(all(doc, not(doctest)), doc = include_str!("../../docs/breaker.md"))]
 //!
-//! Use it around every dependency that can fail as a whole. Create one layer value per dependency,
-//! so that each has its own circuit.
-//!
-//! Do **not** put one circuit in front of independent tenants, shards or hosts. If one of them
-//! fails, calls to all others are rejected too. Do not use it to limit load either; use a bulkhead
-//! for that.
-//!
-//! ```
-//! use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
-//!
-//! # let client = tower::service_fn(|(): ()| async { Ok::<_, tower::BoxError>(()) });
-//! let breaker = BreakerLayer::new("payments", BreakerConfig::default())?;
-//! let service = tower::ServiceBuilder::new().layer(breaker.clone()).service(client);
-//! assert_eq!(breaker.handle().state(), State::Closed);
-//! # Ok::<(), mainstay::ConfigError>(())
-//! ```
-//!
-//! A complete example, with a circuit that opens and closes again:
+//! # The layer alone
+//! This circuit opens, and closes again:
 //!
 //! ```
 //! use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
@@ -92,7 +168,8 @@
 //! You can call `reset`, `force_open`, `open_for` and `disable` on the [`BreakerHandle`] in every
 //! state. In the diagram, n is `probes`, and k is `probe_successes`.
 //!
-//! **Closed.** The breaker records results in a sliding window. A [classifier](crate::Classify)
+//! ## Closed
+//! The breaker records results in a sliding window. A [classifier](crate::Classify)
 //! decides which results are failures. After each failed or slow call, the breaker compares the
 //! window's ratios with their thresholds. So a success never opens the circuit.
 //!
@@ -103,14 +180,16 @@
 //! - With [`Rule::Ratio`], a call in flight counts as a success if it has already run longer than
 //!   the failures took. So a few quick failures in a burst of slow calls do not open the circuit.
 //!
-//! **Open.** Calls are rejected for the *open duration*. It starts at `open_base`, and doubles each
+//! ## Open
+//! Calls are rejected for the *open duration*. It starts at `open_base`, and doubles each
 //! time that the probes fail, up to `open_max`. Jitter shortens it by a random amount.
 //!
 //! - If the failure that opens the circuit asks callers to retry later, the circuit stays open for
 //!   at least that time, within a limit. See [`OnPushback`].
 //! - With the default open duration, an [extra probe](#the-extra-probe) can end it early.
 //!
-//! **Half-open.** The circuit admits `probes` test calls, the *probes*, and closes when
+//! ## Half-open
+//! The circuit admits `probes` test calls, the *probes*, and closes when
 //! `probe_successes` of them have succeeded. Each probe must succeed within its time limit,
 //! `probe_lease`.
 //!
@@ -127,7 +206,8 @@
 //! [`Rule::Textbook`], a probe keeps its slot until it ends or reaches its time limit, and a late
 //! success is ignored.
 //!
-//! **Closed again.** With a [`ramp`](BreakerConfig::ramp), the share of admitted calls grows
+//! ## Closed again
+//! With a [`ramp`](BreakerConfig::ramp), the share of admitted calls grows
 //! gradually, so that the recovered service does not get the full load at once.
 //!
 //! # Late results
@@ -138,8 +218,12 @@
 //! neither close the circuit nor open it again.
 //!
 //! # The extra probe
-//! If a client makes its calls in a fixed order, its first call takes every probe. That call may
-//! always fail. So an open or half-open circuit sometimes admits a call that it would reject. This
+//! Some clients repeat their calls in a fixed order. A web page calls the same routes each time,
+//! and a poller *sweeps* over the same items. Suppose that the first call always gets a 500. Once
+//! an outage has opened the circuit, that call becomes every probe, and the healthy calls behind it
+//! are rejected.
+//!
+//! So an open or half-open circuit sometimes admits a call that it would reject. This
 //! *extra probe* makes the circuit half-open, and its result counts as that of any probe.
 //!
 //! - The extra probe follows a *countdown* of 0 to 63 rejections. The number changes each time.
@@ -163,14 +247,13 @@
 //!   [`Ignore`](OnPushback::Ignore).
 //!
 //! ## Clients that stay locked out
-//! Most clients whose
-//! [first call always fails](crate::guide::breaker#a-first-call-that-always-fails) recover, but
+//! Most clients whose first call always fails recover, but
 //! they can need several pages or sweeps. In these cases, the healthy calls can stay locked out,
 //! completely or nearly:
 //!
 //! | Case | Reason |
 //! |---|---|
-//! | the textbook breaker | it has no extra probe |
+//! | the textbook breaker | it has no extra probe, so its circuit never closes again |
 //! | your own `open_base`, `open_max`, `slow_ratio` or number of probes | these settings turn the extra probe off |
 //! | the failing call's response requests a wait, as with `Retry-After` | no extra probe cuts that wait short |
 //! | `not_ready_while_open` under tower's `load_shed` | the breaker never gets the rejected calls |
@@ -180,6 +263,21 @@
 //!
 //! Give the calls that can fail alone their own stack. A client that makes one call at a time can
 //! instead use a [classifier that ignores their failure](BreakerLayer::classify).
+//!
+//! # Callers with short deadlines
+//! A client with `send_deadline` forwards its caller's deadline, and a tonic client does so by
+//! default. If that time is too short, even a healthy service responds with 504 or
+//! `DEADLINE_EXCEEDED`. That response can arrive just before the caller's deadline, and then counts
+//! as a failure. So with a threshold of five consecutive failures, five impatient callers can open
+//! a textbook circuit for all callers.
+//!
+//! There are two remedies:
+//!
+//! - Use the default breaker. It opens only if nearly all calls fail.
+//! - Ignore the callers' deadlines at the edge, as `Stack::server` does by default. In a gRPC
+//!   server, add `.map_deadline(|layer| layer.formats([]))`. That server then has no information on
+//!   how long its callers wait. If its handler forwards the caller's metadata, also remove
+//!   `grpc-timeout`.
 //!
 //! # Idempotency keys
 //! A server that has seen a request's idempotency key before may return a stored failure:
@@ -210,22 +308,22 @@
 //! failed key, the failure counts once. At a few requests a second or less, the circuit can then
 //! open late or stay closed, as it does without resends.
 //!
-//! **Set your own key on the request, and not in the transport or in an `around_attempt` layer.**
+//! Set your own key on the request, and not in the transport or in an `around_attempt` layer.
 //! With `idempotency_keys()`, the breaker would take it for the generated key, so old keys could
 //! keep the circuit open.
 //!
-//! **A proxy should not resend a request with an idempotency key after a 429 from the handler.**
+//! A proxy should not resend a request with an idempotency key after a 429 from the handler.
 //! Its retry gets 409 `outcome_unknown`, which hides the first status. With a generated key, the
 //! breaker counts the 409, so a rate limit can open the circuit.
 //!
-//! **With your own keys, the circuit can stay closed behind a proxy that retries.** The proxy's
+//! With your own keys, the circuit can stay closed behind a proxy that retries. The proxy's
 //! retry gets that 409 or the replay, and the client takes it for the response to an old key. Turn
 //! off the proxy's retries for these requests. Or, unless workers resend old keys, write a
 //! [classifier](crate::Classify) that returns `failure.with_counted(true)` for these responses.
 //! They have the header `Idempotency-Status: outcome_unknown` or `Idempotency-Replayed: true`.
 //!
-//! **If requests have idempotency keys, the client's circuit can stay closed although the server's
-//! handler hangs.** The server lets that handler run on, and responds to each retry at once with
+//! If requests have idempotency keys, the client's circuit can stay closed although the server's
+//! handler hangs. The server lets that handler run on, and responds to each retry at once with
 //! 409 `in_flight`. The breaker counts those responses as successes. Give the handler's own calls a
 //! timeout, so that it fails instead of hanging.
 //!
@@ -238,30 +336,7 @@
 //! | | `No` | the circuit is forced open, or its open duration is unlimited | none |
 //! | [`DeadlineExceeded`](crate::Kind::DeadlineExceeded) | `No` | the caller's deadline had passed before the call | none |
 //!
-//! # Defaults
-//! | Setting | Default | Range |
-//! |---|---|---|
-//! | [`window`](BreakerConfig::window) | 10 s in 10 buckets | from 1 ms, 1 to 120 buckets; or 1 to 100 000 calls |
-//! | [`min_calls`](BreakerConfig::min_calls) | 20 | from 1; at most the size of a count-based window |
-//! | [`failure_ratio`](BreakerConfig::failure_ratio) | 90 % | above 0, or off |
-//! | [`rule`](BreakerConfig::rule) | [`Outage`](Rule::Outage) from a `failure_ratio` of 90 % up, otherwise [`Ratio`](Rule::Ratio) | |
-//! | [`slow_ratio`](BreakerConfig::slow_ratio) | off | above 0 |
-//! | [`slow_duration`](BreakerConfig::slow_duration) | 5 s | above zero |
-//! | [`consecutive_failures`](BreakerConfig::consecutive_failures) | off | 1 to 16 777 215 |
-//! | [`open_base`](BreakerConfig::open_base) | 250 ms | above zero |
-//! | [`open_max`](BreakerConfig::open_max) | `open_base`; 10 s for times that the service requests | from `open_base` |
-//! | [`jitter`](BreakerConfig::jitter) | 10 % | any share |
-//! | [`pushback`](BreakerConfig::pushback) | [`Extend`](OnPushback::Extend) | |
-//! | [`probes`](BreakerConfig::probes) | 1 | 1 to 64 |
-//! | [`probe_successes`](BreakerConfig::probe_successes) | 1 | 1 to `probes` |
-//! | [`probe_lease`](BreakerConfig::probe_lease) | 30 s; in a stack, the stack's timeout if that is longer | above zero |
-//! | [`ramp`](BreakerConfig::ramp) | off | above zero; [`Duration::MAX`](std::time::Duration::MAX) needs a `ramp_floor` above 0 |
-//! | [`ramp_floor`](BreakerConfig::ramp_floor) | 10 % | any share |
-//! | [`cancelled`](BreakerConfig::cancelled) | [`Ignore`](Cancelled::Ignore) | |
-//! | [`overdue_factor`](BreakerConfig::overdue_factor) | 5 | 0 turns it off |
-//! | [`forget_failures`](BreakerConfig::forget_failures) | `true`, unless the breaker is [customised](BreakerConfig::forget_failures) | |
-//! | [`trial`](BreakerConfig::trial) | `false` | |
-//!
+//! # Notes on the settings
 //! In every duration, [`Duration::MAX`](std::time::Duration::MAX) means no limit.
 //!
 //! `probe_lease` and the limit of a timeout layer are both 30 s by default. With a timeout inside

@@ -3,7 +3,8 @@
 #![cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[breaker.md]: crate::guide::breaker",
+    cfg_attr(not(feature = "breaker"), doc = "[breaker.md]: crate::guide::features"),
+    doc = "[breaker.md]: crate::breaker",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[limits.md]: crate::guide::limits",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
