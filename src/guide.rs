@@ -24,7 +24,8 @@
         doc = "[bulkhead.md]: crate::guide::features"
     ),
     doc = "[bulkhead.md]: crate::bulkhead",
-    doc = "[caching.md]: crate::guide::caching",
+    cfg_attr(not(feature = "cache"), doc = "[caching.md]: crate::guide::features"),
+    doc = "[caching.md]: crate::cache",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[consumers.md]: crate::guide::consumers",
     doc = "[coordination.md]: crate::guide::coordination",
@@ -279,23 +280,9 @@ mod breaker {}
 #[doc = include_str!("../docs/bulkhead.md")]
 mod bulkhead {}
 
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[clients.md]: crate::guide::clients",
-    doc = "[examples/gateway.rs]: crate::guide::elsewhere#examples-gateway-rs",
-    doc = "[grpc.md]: crate::guide::grpc",
-    doc = "[layers.md]: crate::guide::layers",
-    cfg_attr(
-        not(feature = "cache"),
-        doc = "[mainstay::cache]: crate::guide::features"
-    ),
-    doc = "[mainstay::cache]: crate::cache",
-    doc = "[measurements/caching.md]: crate::guide::elsewhere#docs-measurements-caching-md",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/caching.md"))]
-pub mod caching {}
+#[cfg(doctest)]
+#[doc = include_str!("../docs/caching.md")]
+mod caching {}
 
 #[cfg_attr(
     all(doc, not(doctest)),
@@ -316,9 +303,18 @@ pub mod caching {}
         doc = "[bulkhead.md]: crate::guide::features"
     ),
     doc = "[bulkhead.md]: crate::bulkhead",
-    doc = "[caching.md]: crate::guide::caching",
-    doc = "[caching.md#any-request-and-any-result]: crate::guide::caching#any-request-and-any-result",
-    doc = "[caching.md#gateways]: crate::guide::caching#gateways",
+    cfg_attr(not(feature = "cache"), doc = "[caching.md]: crate::guide::features"),
+    doc = "[caching.md]: crate::cache",
+    cfg_attr(
+        not(feature = "cache"),
+        doc = "[caching.md#any-request-and-any-result]: crate::guide::features"
+    ),
+    doc = "[caching.md#any-request-and-any-result]: crate::cache#any-request-and-any-result",
+    cfg_attr(
+        not(feature = "cache"),
+        doc = "[caching.md#gateways]: crate::guide::features"
+    ),
+    doc = "[caching.md#gateways]: crate::cache#gateways",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[consumers.md#a-rabbitmq-consumer]: crate::guide::consumers#a-rabbitmq-consumer",
     doc = "[consumers.md#an-existing-queue]: crate::guide::consumers#an-existing-queue",
@@ -484,7 +480,8 @@ pub mod changelog {}
         doc = "[bulkhead.md]: crate::guide::features"
     ),
     doc = "[bulkhead.md]: crate::bulkhead",
-    doc = "[caching.md]: crate::guide::caching",
+    cfg_attr(not(feature = "cache"), doc = "[caching.md]: crate::guide::features"),
+    doc = "[caching.md]: crate::cache",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[degradation.md]: crate::guide::degradation",
     doc = "[errors.md]: crate::guide::errors",
@@ -669,7 +666,8 @@ pub mod databases {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[balancing.md]: crate::guide::balancing",
-    doc = "[caching.md]: crate::guide::caching",
+    cfg_attr(not(feature = "cache"), doc = "[caching.md]: crate::guide::features"),
+    doc = "[caching.md]: crate::cache",
     doc = "[clients.md]: crate::guide::clients",
     doc = "[errors.md]: crate::guide::errors",
     cfg_attr(
@@ -739,7 +737,8 @@ pub mod errors {}
     doc = "",
     doc = "[README.md#compose-the-layers]: crate#compose-the-layers",
     doc = "[any-service.md]: crate::guide::any_service",
-    doc = "[caching.md]: crate::guide::caching",
+    cfg_attr(not(feature = "cache"), doc = "[caching.md]: crate::guide::features"),
+    doc = "[caching.md]: crate::cache",
     doc = "[coordination.md]: crate::guide::coordination",
     doc = "[docs/README.md#companion-crates]: crate::guide#companion-crates",
     cfg_attr(
@@ -1291,7 +1290,8 @@ pub mod operations {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[batching.md]: crate::guide::batching",
-    doc = "[caching.md]: crate::guide::caching",
+    cfg_attr(not(feature = "cache"), doc = "[caching.md]: crate::guide::features"),
+    doc = "[caching.md]: crate::cache",
     doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[limits.md]: crate::guide::limits",
     doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",

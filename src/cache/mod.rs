@@ -1,17 +1,34 @@
 //! Serves calls from stored results, coalesces equal calls into one fetch, and returns the last
 //! good result while the service is down.
 //!
-//! Use it for reads that many calls repeat, or for which an old result is better than none.
-//! **A cache belongs to one client.** [`guide::caching`](crate::guide::caching) shows how to keep
-//! users apart.
+#![cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[clients.md]: crate::guide::clients",
+    doc = "[examples/gateway.rs]: crate::guide::elsewhere#examples-gateway-rs",
+    doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[layers.md]: crate::guide::layers",
+    cfg_attr(
+        not(feature = "cache"),
+        doc = "[mainstay::cache#http]: crate::guide::features"
+    ),
+    doc = "[mainstay::cache#http]: crate::cache#http",
+    cfg_attr(
+        not(feature = "cache"),
+        doc = "[mainstay::cache#when-nothing-is-reused]: crate::guide::features"
+    ),
+    doc = "[mainstay::cache#when-nothing-is-reused]: crate::cache#when-nothing-is-reused",
+    cfg_attr(
+        not(feature = "cache"),
+        doc = "[mainstay::cache::CacheConfig]: crate::guide::features"
+    ),
+    doc = "[mainstay::cache::CacheConfig]: crate::cache::CacheConfig",
+    doc = "[measurements/caching.md]: crate::guide::elsewhere#docs-measurements-caching-md",
+    doc = ""
+)]
+#![cfg_attr(all(doc, not(doctest)), doc = include_str!("../../docs/caching.md"))]
 //!
-//! Do **not** use it
-//!
-//! - for writes: [`CacheLayer::new`] would return a stored result for a second write, without
-//!   running it.
-//! - for a value that must be current, such as a balance before a payment.
-//! - to keep processes consistent: each process has its own store, and invalidates only that.
-//!
+//! # The layer alone
 //! ```
 //! use mainstay::cache::{CacheConfig, CacheLayer};
 //! use std::sync::Arc;
@@ -81,10 +98,17 @@
 //! a 429 or a 403 with `Retry-After`. Any other 4xx is a valid response, and drops the stored
 //! response. gRPC calls bypass the cache, as all POSTs do.
 //!
+//! Call reqwest's `error_for_status` outside the stack, because the cache takes each error for a
+//! failure.
+//!
+//! The cache forwards a caller's `If-None-Match` or `If-Modified-Since`, so it never turns a 304
+//! into a download. Each user's first conditional request therefore reaches the service, unless a
+//! full response is already cached.
+//!
 //! If the response to a DELETE is lost and its retry gets a 404, the deleted item stays in the
 //! cache. So call `invalidate(&url)` after such a 404 too.
 //!
-//! # Users
+//! # Which requests share a response
 //! The cache does not compare request ids, deadlines, the priority, `Cache-Control`, or
 //! the trace headers of W3C, B3, Jaeger, Datadog, Sentry, New Relic and other common tracers.
 //! `around_call` and `around_attempt` are both inside of the cache, and a fetch has no task-local
@@ -95,14 +119,8 @@
 //! counts if its error is `Infallible`, `BoxError`, `io::Error` or hyper's. Any other type with a
 //! size above zero bypasses the cache, also with a scope.
 //!
-//! `send_with` bypasses a cache without a scope, because it cannot tell two clients apart. A client
-//! with a cookie store bypasses every cache.
-//!
-//! Inside `nest` of axum 0.8, the key has the whole path. **With an older axum, put the cache
-//! around the outermost router.** Otherwise paths that differ only in the prefix share a response.
-//!
-//! Each key of a `PerKeyLayer` has its own store. But the keys beyond its capacity share one, so
-//! **a key does not separate users.**
+//! Inside `nest` of axum 0.8, the key has the whole path, although `nest` removes its prefix. Pass
+//! the whole path to `invalidate` too.
 //!
 //! In a [shared](CacheLayer::shared) cache, these responses still need equal headers:
 //!
@@ -118,6 +136,21 @@
 //! `around_attempt`, `build_with`, or a default `Authorization` with `send_with`, each request
 //! counts as one with `Authorization`. A response for all users may then vary only on
 //! `Accept-Encoding`, the headers of CORS, and the `Accept` headers that the request has.
+//!
+//! # When nothing is reused
+//! To find the reason for a cache miss, read `detail` in the response's `Cache-Status` header.
+//!
+//! | `detail` | Reason |
+//! |---|---|
+//! | `headers`, `scope` | the stored response is for other headers, another scope or another client. Call `service` once, and clone its result |
+//! | `lifetime` | the response has neither a lifetime nor a validator such as `ETag`. Set `ttl` |
+//! | `no-store`, `set-cookie`, `vary`, `status`, `fallback` | the response may not be stored |
+//! | `redirect` | reqwest followed a redirect. Request the final URL |
+//! | `request`, `alone` | the request's method or one of its headers rules out the cache, or the call could not wait for a shared fetch |
+//! | `body` | the response is a stream or too large, or the request's body has an unknown type |
+//! | `extensions` | the request has unknown extensions, as each request from axum has. It needs a scope |
+//! | `client` | the call uses `send_with`, and the cache has no scope: use `build_with`, or [set a scope](#example) |
+//! | `cookies` | reqwest's client has a cookie store. Send cookies as headers |
 //!
 //! # Memory
 //! `capacity` includes the stored responses with their keys and indexes. A write frees the
@@ -149,23 +182,6 @@
 //!
 //! The call that started the fetch gets its error unchanged. If the error is a rejection, each
 //! waiter gets a copy.
-//!
-//! # Defaults
-//! | Setting | Default | Range |
-//! |---|---|---|
-//! | [`ttl`](CacheConfig::ttl) | none | required without HTTP |
-//! | [`stale_while_revalidate`](CacheConfig::stale_while_revalidate) | 0 | |
-//! | [`stale_if_error`](CacheConfig::stale_if_error) | 0 | |
-//! | [`soft_timeout`](CacheConfig::soft_timeout) | none | |
-//! | [`early_refresh`](CacheConfig::early_refresh) | `true` | |
-//! | [`failure_pause`](CacheConfig::failure_pause) | 1 s | |
-//! | [`entries`](CacheConfig::entries) | 10,000 | |
-//! | [`capacity`](CacheConfig::capacity) | 64 MiB | a number of bytes, at least 1; only HTTP |
-//! | [`body_max`](CacheConfig::body_max) | 1 MiB | up to 1 GiB; only HTTP |
-//! | [`stream_after`](CacheConfig::stream_after) | 1 s | only HTTP |
-//! | [`fetches_max`](CacheConfig::fetches_max) | 1,000 | at least 1 |
-//! | [`waiters_max`](CacheConfig::waiters_max) | 10,000 | at least 1 |
-//! | [`abandon_after`](CacheConfig::abandon_after) | 60 s | above zero |
 //!
 //! # Telemetry
 //! | Metric | Meaning |
