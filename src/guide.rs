@@ -13,7 +13,11 @@
     doc = "[any-service.md]: crate::guide::any_service",
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
-    doc = "[balancing.md]: crate::guide::balancing",
+    cfg_attr(
+        not(feature = "balance"),
+        doc = "[balancing.md]: crate::guide::features"
+    ),
+    doc = "[balancing.md]: crate::balance",
     doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
     doc = "[batching.md]: crate::guide::batching",
     doc = "[benchmarks.md]: crate::guide::benchmarks",
@@ -223,35 +227,9 @@
 #[cfg_attr(doc, doc = include_str!("../docs/any-service.md"))]
 pub mod any_service {}
 
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[clients.md]: crate::guide::clients",
-    cfg_attr(
-        not(feature = "balance"),
-        doc = "[mainstay::balance]: crate::guide::features"
-    ),
-    doc = "[mainstay::balance]: crate::balance",
-    cfg_attr(
-        not(feature = "balance"),
-        doc = "[mainstay::balance::Dns]: crate::guide::features"
-    ),
-    doc = "[mainstay::balance::Dns]: crate::balance::Dns",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker#clients-that-stay-locked-out]: crate::breaker#clients-that-stay-locked-out",
-    doc = "[measurements/balancing.md]: crate::guide::elsewhere#docs-measurements-balancing-md",
-    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
-    cfg_attr(not(feature = "retry"), doc = "[retry.md]: crate::guide::features"),
-    doc = "[retry.md]: crate::retry",
-    doc = "[status.md#probes]: crate::guide::status#probes",
-    doc = "[status.md#shutdown]: crate::guide::status#shutdown",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/balancing.md"))]
-pub mod balancing {}
+#[cfg(doctest)]
+#[doc = include_str!("../docs/balancing.md")]
+mod balancing {}
 
 // `e2e/recipes` runs the code of this page.
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/batching.md"))]
@@ -291,7 +269,11 @@ mod caching {}
     doc = "[any-service.md#six-layers]: crate::guide::any_service#six-layers",
     doc = "[any-service.md#the-order]: crate::guide::any_service#the-order",
     doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
-    doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
+    cfg_attr(
+        not(feature = "balance"),
+        doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::features"
+    ),
+    doc = "[balancing.md#clients-with-rare-bursts]: crate::balance#clients-with-rare-bursts",
     doc = "[batch-mode.md#the-settings]: crate::guide::elsewhere#docs-batch-mode-md",
     cfg_attr(
         not(feature = "breaker"),
@@ -466,7 +448,11 @@ pub mod changelog {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[any-service.md]: crate::guide::any_service",
-    doc = "[balancing.md]: crate::guide::balancing",
+    cfg_attr(
+        not(feature = "balance"),
+        doc = "[balancing.md]: crate::guide::features"
+    ),
+    doc = "[balancing.md]: crate::balance",
     doc = "[batch-mode.md]: crate::guide::elsewhere#docs-batch-mode-md",
     cfg_attr(not(feature = "breaker"), doc = "[breaker.md]: crate::guide::features"),
     doc = "[breaker.md]: crate::breaker",
@@ -665,7 +651,11 @@ pub mod databases {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[balancing.md]: crate::guide::balancing",
+    cfg_attr(
+        not(feature = "balance"),
+        doc = "[balancing.md]: crate::guide::features"
+    ),
+    doc = "[balancing.md]: crate::balance",
     cfg_attr(not(feature = "cache"), doc = "[caching.md]: crate::guide::features"),
     doc = "[caching.md]: crate::cache",
     doc = "[clients.md]: crate::guide::clients",
@@ -1192,8 +1182,16 @@ pub mod migrating {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
-    doc = "[balancing.md#ejections-that-end-without-a-successful-probe]: crate::guide::balancing#ejections-that-end-without-a-successful-probe",
+    cfg_attr(
+        not(feature = "balance"),
+        doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::features"
+    ),
+    doc = "[balancing.md#clients-with-rare-bursts]: crate::balance#clients-with-rare-bursts",
+    cfg_attr(
+        not(feature = "balance"),
+        doc = "[balancing.md#ejections-that-end-without-a-successful-probe]: crate::guide::features"
+    ),
+    doc = "[balancing.md#ejections-that-end-without-a-successful-probe]: crate::balance#ejections-that-end-without-a-successful-probe",
     doc = "[batch-mode.md#the-smallest-code]: crate::guide::elsewhere#docs-batch-mode-md",
     cfg_attr(not(feature = "breaker"), doc = "[breaker.md]: crate::guide::features"),
     doc = "[breaker.md]: crate::breaker",
@@ -1326,7 +1324,11 @@ mod retry {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[balancing.md]: crate::guide::balancing",
+    cfg_attr(
+        not(feature = "balance"),
+        doc = "[balancing.md]: crate::guide::features"
+    ),
+    doc = "[balancing.md]: crate::balance",
     cfg_attr(not(feature = "breaker"), doc = "[breaker.md]: crate::guide::features"),
     doc = "[breaker.md]: crate::breaker",
     doc = ""

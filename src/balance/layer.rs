@@ -53,7 +53,7 @@ impl<K> BalanceLayer<K> {
         }
     }
 
-    /// Sends requests with the same [key](super#sticky-keys) to the same endpoint. The closure gets
+    /// Sends requests with the same [key](super#the-order-of-a-keys-endpoints) to the same endpoint. The closure gets
     /// the request without its body. A request without a key is balanced as usual.
     #[must_use]
     pub fn by_key<T: AsRef<[u8]>>(

@@ -58,7 +58,7 @@ impl<S, K, F> Balance<S, K, F> {
         }
     }
 
-    /// Sends requests with the same [key](super#sticky-keys) to the same endpoint. A request
+    /// Sends requests with the same [key](super#the-order-of-a-keys-endpoints) to the same endpoint. A request
     /// without a key is balanced as usual.
     #[must_use]
     pub fn by_key<Req, T, N>(self, key: N) -> Balance<S, K, N>

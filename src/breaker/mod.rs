@@ -6,7 +6,11 @@
     doc = "",
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
-    doc = "[balancing.md]: crate::guide::balancing",
+    cfg_attr(
+        not(feature = "balance"),
+        doc = "[balancing.md]: crate::guide::features"
+    ),
+    doc = "[balancing.md]: crate::balance",
     cfg_attr(
         not(feature = "bulkhead"),
         doc = "[bulkhead.md]: crate::guide::features"
@@ -259,7 +263,7 @@
 //! | `not_ready_while_open` under tower's `load_shed` | the breaker never gets the rejected calls |
 //! | a sweep whose first failures reach the breaker's threshold. By default, that is 20 attempts, or 7 GETs with their retries | these failures open the circuit again in each sweep |
 //! | some overlapping pages whose first call fails slowly | extra probes can be minutes apart |
-//! | an endpoint that a [load balancer](crate::guide::balancing) has ejected | the failing call or its retry takes each of the balancer's probes |
+//! | an endpoint that a [load balancer](crate::balance) has ejected | the failing call or its retry takes each of the balancer's probes |
 //!
 //! Give the calls that can fail alone their own stack. A client that makes one call at a time can
 //! instead use a [classifier that ignores their failure](BreakerLayer::classify).
