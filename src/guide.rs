@@ -1045,12 +1045,17 @@ pub mod layers {}
         doc = "[bulkhead.md]: crate::guide::features"
     ),
     doc = "[bulkhead.md]: crate::bulkhead",
+    doc = "[clients.md]: crate::guide::clients",
+    cfg_attr(
+        not(feature = "breaker"),
+        doc = "[mainstay::breaker::BreakerConfig::trial]: crate::guide::features"
+    ),
+    doc = "[mainstay::breaker::BreakerConfig::trial]: crate::breaker::BreakerConfig::trial",
     cfg_attr(
         not(feature = "bulkhead"),
-        doc = "[bulkhead.md#defaults]: crate::guide::features"
+        doc = "[mainstay::bulkhead#dry-run]: crate::guide::features"
     ),
-    doc = "[bulkhead.md#defaults]: crate::bulkhead#defaults",
-    doc = "[clients.md]: crate::guide::clients",
+    doc = "[mainstay::bulkhead#dry-run]: crate::bulkhead#dry-run",
     cfg_attr(
         not(feature = "hedge"),
         doc = "[mainstay::hedge]: crate::guide::features"
@@ -1081,13 +1086,20 @@ pub mod layers {}
     ),
     doc = "[mainstay::rate#a-limit-for-several-processes]: crate::rate#a-limit-for-several-processes",
     cfg_attr(
+        not(feature = "rate"),
+        doc = "[mainstay::rate#a-trial]: crate::guide::features"
+    ),
+    doc = "[mainstay::rate#a-trial]: crate::rate#a-trial",
+    cfg_attr(
         not(feature = "throttle"),
         doc = "[mainstay::throttle]: crate::guide::features"
     ),
     doc = "[mainstay::throttle]: crate::throttle",
     doc = "[measurements/figures.md#limits-and-hedges]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[operations.md]: crate::guide::operations",
+    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
     doc = "[servers.md]: crate::guide::servers",
+    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
     doc = "[servers.md#the-order]: crate::guide::servers#the-order",
     doc = "[status.md#the-page]: crate::guide::status#the-page",

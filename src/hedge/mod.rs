@@ -60,7 +60,8 @@
 //!   and
 //! - the [budget](HedgeLayer::budget) allows it.
 //!
-//! Otherwise the first attempt continues alone. The layer never rejects a call.
+//! Otherwise the first attempt continues alone. The layer never rejects a call. Hedging starts
+//! after `min_calls` calls, and each hedge counts toward the service's rate limit.
 //!
 //! Each transient failure other than a timeout uses up one hedge. If 5 % of the attempts fail,
 //! almost the whole budget is left for retries.

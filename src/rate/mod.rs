@@ -158,9 +158,15 @@
 //!   are in flight, the local share decides further calls.
 //! - In a dry run, a shared limit has separate keys in the store, so it uses no units of an
 //!   enforced limit. When the dry run ends, each process carries over the usage that it last saw
-//!   for a key.
+//!   for a key. While only some replicas enforce the limit, the enforced limit covers only their
+//!   calls.
 //! - The layer's key does not turn on a bulkhead's per-client limit, unless that bulkhead has a
-//!   `key_concurrency`.
+//!   `key_concurrency`. The default of that limit takes effect when you enforce the rate limit. The
+//!   dry run counts the bulkhead's rejections in neither case.
+//! - A layer cannot enforce one value and try another. To try new numbers for a rate limit that you
+//!   rely on, add a second rate limit after it. The second sees only the calls that the first
+//!   admits, so it can try only lower numbers.
+//! - `trial` together with a `max_wait` is a configuration error.
 //!
 //! # Rejections
 //! | Kind | Executed | When | Details |

@@ -60,6 +60,9 @@
 //! After a second without an overload, each accepted call halves the share. The eighth ends the
 //! throttling. By the formula alone, a recovered service would wait a minute for its full load.
 //!
+//! In a tonic stack, set [`count_rate_limits`](ThrottleConfig::count_rate_limits), so that
+//! `RESOURCE_EXHAUSTED` counts as overload.
+//!
 //! # Rejections
 //! | Kind | Executed | When |
 //! |---|---|---|
