@@ -659,7 +659,6 @@ pub mod databases {}
     cfg_attr(not(feature = "cache"), doc = "[caching.md]: crate::guide::features"),
     doc = "[caching.md]: crate::cache",
     doc = "[clients.md]: crate::guide::clients",
-    doc = "[errors.md]: crate::guide::errors",
     cfg_attr(
         not(feature = "chaos"),
         doc = "[mainstay::chaos]: crate::guide::features"
@@ -670,6 +669,11 @@ pub mod databases {}
         doc = "[mainstay::fallback]: crate::guide::features"
     ),
     doc = "[mainstay::fallback]: crate::fallback",
+    cfg_attr(
+        not(feature = "fallback"),
+        doc = "[mainstay::fallback#a-second-service]: crate::guide::features"
+    ),
+    doc = "[mainstay::fallback#a-second-service]: crate::fallback#a-second-service",
     cfg_attr(
         not(feature = "switch"),
         doc = "[mainstay::switch]: crate::guide::features"
