@@ -79,7 +79,7 @@ def manifest_of(folder: Path) -> dict[str, Any]:
 
 
 def prepare(clone: Path, version: str) -> None:
-    """Follows docs/releasing.md up to the tag."""
+    """Follows .ci/releasing.md up to the tag."""
     subprocess.run(["git", "clone", "--quiet", "--no-tags", ROOT, clone], check=True)
     subprocess.run([sys.executable, clone / ".ci/prepare_release.py", URL], check=True)
     settings = ["user.name=rehearsal", "user.email=rehearsal@example.com", "commit.gpgSign=false", "tag.gpgSign=false"]

@@ -3,7 +3,7 @@
     prepare_release.py <URL of the repository>   such as https://github.com/OWNER/mainstay
 
 An uploaded page cannot be corrected. So this fails, and changes no file, if a page would still have a path to one of
-our crates, or call them unpublished. docs/releasing.md has the other steps of a release.
+our crates, or call them unpublished. .ci/releasing.md has the other steps of a release.
 """
 
 import os

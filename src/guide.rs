@@ -1240,17 +1240,6 @@ pub mod recipes {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[benchmarks.md]: crate::guide::benchmarks",
-    doc = "[stability.md#pin-a-commit]: crate::guide::stability#pin-a-commit",
-    doc = "[stability.md#platforms]: crate::guide::stability#platforms",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/releasing.md"))]
-pub mod releasing {}
-
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[any-service.md#with-towers-layers]: crate::guide::any_service#with-towers-layers",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
