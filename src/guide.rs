@@ -1410,6 +1410,9 @@ pub mod security {}
 #[cfg_attr(doc, doc = include_str!("../docs/servers.md"))]
 pub mod servers {}
 
+#[cfg_attr(doc, doc = include_str!("../docs/settings.md"))]
+pub mod settings {}
+
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
