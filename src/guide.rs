@@ -1148,74 +1148,8 @@ pub mod limits {}
 #[cfg_attr(doc, doc = include_str!("../docs/migrating.md"))]
 pub mod migrating {}
 
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[balancing.md#clients-with-rare-bursts]: crate::guide::balancing#clients-with-rare-bursts",
-    doc = "[balancing.md#ejections-that-end-without-a-successful-probe]: crate::guide::balancing#ejections-that-end-without-a-successful-probe",
-    doc = "[batch-mode.md#the-smallest-code]: crate::guide::batch_mode#the-smallest-code",
-    doc = "[breaker.md]: crate::guide::breaker",
-    doc = "[breaker.md#a-first-call-that-always-fails]: crate::guide::breaker#a-first-call-that-always-fails",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
-    doc = "[clients.md]: crate::guide::clients",
-    doc = "[coordination.md#how-do-i]: crate::guide::coordination#how-do-i",
-    doc = "[coordination.md#what-not-to-do]: crate::guide::coordination#what-not-to-do",
-    doc = "[dashboard.json]: crate::guide::elsewhere#docs-dashboard-json",
-    cfg_attr(
-        docsrs,
-        doc = "[etcd/settings.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/struct.SettingsWatch.html"
-    ),
-    doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
-    doc = "[features.md#if-a-feature-is-missing]: crate::guide::features#if-a-feature-is-missing",
-    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
-    doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
-    doc = "[idempotency.md#how-do-i]: crate::guide::idempotency#how-do-i",
-    doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
-    doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
-    doc = "[mainstay::error::Kind]: crate::error::Kind",
-    cfg_attr(
-        not(feature = "shutdown"),
-        doc = "[mainstay::shutdown::Shutdown::leader]: crate::guide::features"
-    ),
-    doc = "[mainstay::shutdown::Shutdown::leader]: crate::shutdown::Shutdown::leader",
-    cfg_attr(
-        not(feature = "stack"),
-        doc = "[mainstay::stack::Registry::load]: crate::guide::features"
-    ),
-    cfg_attr(
-        not(feature = "stack-file"),
-        doc = "[mainstay::stack::Registry::load]: crate::guide::features"
-    ),
-    doc = "[mainstay::stack::Registry::load]: crate::stack::Registry::load",
-    cfg_attr(
-        not(feature = "stack"),
-        doc = "[mainstay::stack::Registry::watch]: crate::guide::features"
-    ),
-    cfg_attr(
-        not(feature = "stack-file"),
-        doc = "[mainstay::stack::Registry::watch]: crate::guide::features"
-    ),
-    doc = "[mainstay::stack::Registry::watch]: crate::stack::Registry::watch",
-    doc = "[mainstay::telemetry]: crate::telemetry",
-    doc = "[mainstay::transport]: crate::transport",
-    doc = "[measurements/recovery.md]: crate::guide::elsewhere#docs-measurements-recovery-md",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#a-key-from-a-caller]: crate::guide::retry#a-key-from-a-caller",
-    doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
-    doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
-    doc = "[servers.md]: crate::guide::servers",
-    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
-    doc = "[settings.toml]: crate::guide::layer_settings",
-    doc = "[stacks.schema.json]: crate::guide::elsewhere#docs-stacks-schema-json",
-    doc = "[stacks.toml]: crate::guide::stack_settings",
-    doc = "[status.md]: crate::guide::status",
-    doc = "[timeout.md]: crate::guide::timeout",
-    doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
-    doc = "[troubleshooting.md#everything-compiles-and-a-503-is-not-retried]: crate::guide::troubleshooting#everything-compiles-and-a-503-is-not-retried",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/operations.md"))]
-pub mod operations {}
+#[cfg_attr(doc, doc = include_str!("../docs/monitoring.md"))]
+pub mod monitoring {}
 
 // `e2e/recipes` runs the code of this page.
 #[cfg_attr(

@@ -1,4 +1,4 @@
-//! The series `layer="stack"`, on which `docs/operations.md` bases its alert.
+//! The series `layer="stack"`, on which `docs/monitoring.md` bases its alert.
 
 use std::convert::Infallible;
 
