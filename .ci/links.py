@@ -9,6 +9,10 @@ the first definition of a label wins. A link to a source file leads to its modul
 link's text names. A source view has no headings, so the anchor of such a link stays only in its label.
 
 The README's definitions go into a file that src/lib.rs includes, so that they do not fill the top of the crate.
+Only those that depend on a feature stay in an attribute.
+
+A layer's page is the head of its module's docs: `mod.rs` includes it after its first sentence. A link to that page
+leads to the module, or to the list of features if the module is turned off. src/guide.rs has only its doc tests.
 
 In rustdoc, a link to any other file leads to the repository, at the tag of this version. While `repository` in
 Cargo.toml is empty, it leads to a list of file names instead.
@@ -186,7 +190,9 @@ class Manual:
                 self.places[resolve(source, include[2])[0]] = place_of(source, include)
         self.elsewhere: set[Path] = set()
         self.pictures: dict[Path, str] = {}
-        package = tomllib.loads(read(Path("Cargo.toml")))["workspace"]["package"]
+        manifest = tomllib.loads(read(Path("Cargo.toml")))
+        self.without_a_default = {f'not(feature = "{name}")' for name in manifest["features"]["default"]}
+        package = manifest["workspace"]["package"]
         self.repository: str = package["repository"]
         self.tag = f"v{package['version']}"
 
@@ -204,6 +210,9 @@ class Manual:
         if place and place.crate in (crate, "mainstay"):
             conditions = place.conditions if place.crate == crate else ()
             missing = [(f"not({condition})", f"{guide}::features") for condition in conditions]
+            # docs.rs builds a companion crate alone, so its mainstay can lack the module of a page.
+            if place.crate != crate and place.conditions and not is_api(file):
+                missing = [("docsrs", place.published() + anchor)]
             return [*missing, ("", place.name(crate) + anchor)]
         if self.repository and not place:
             view = "tree" if file.is_dir() else "blob"
@@ -247,7 +256,10 @@ class Manual:
                 for condition, url in self.definitions(place.crate, label, *resolve(page, target))
             ]
         files[ELSEWHERE], links[ELSEWHERE] = self.elsewhere_page()
-        files[README_LINKS] = definitions_file(links.pop(README))
+        readme = links.pop(README)
+        files[README_LINKS] = definitions_file([(label, url) for condition, label, url in readme if not condition])
+        # The crate's front page assumes the default features.
+        links[README_LINKS] = [link for link in readme if link[0] and link[0] not in self.without_a_default]
         for source in self.sources:
             text = ATTRIBUTE.sub("", read(source))
             for include in reversed(list(INCLUDE.finditer(text))):
@@ -257,12 +269,12 @@ class Manual:
         return files | self.pictures
 
 
-def definitions_file(definitions: list[tuple[str, str, str]]) -> str:
-    """Returns the README's definitions as Markdown, which can hold neither a condition nor an include."""
-    for condition, label, url in definitions:
-        if condition or url.startswith("include_str!"):
+def definitions_file(definitions: list[tuple[str, str]]) -> str:
+    """Returns the README's definitions as Markdown, which cannot hold an include."""
+    for label, url in definitions:
+        if url.startswith("include_str!"):
             sys.exit(f"{README} cannot link to [{label}] in rustdoc; link to a page of the guide instead")
-    return "".join(f"[{label}]: {url}\n" for _, label, url in definitions)
+    return "".join(f"[{label}]: {url}\n" for label, url in definitions)
 
 
 def attribute(bang: str, definitions: list[tuple[str, str, str]]) -> str:

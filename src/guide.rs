@@ -1407,29 +1407,9 @@ pub mod status {}
 #[cfg_attr(doc, doc = include_str!("../docs/testing.md"))]
 pub mod testing {}
 
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[clients.md#presets]: crate::guide::clients#presets",
-    doc = "[databases.md]: crate::guide::databases",
-    doc = "[errors.md#has-the-request-run]: crate::guide::errors#has-the-request-run",
-    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
-    doc = "[idempotency.md]: crate::guide::idempotency",
-    cfg_attr(
-        not(feature = "deadline"),
-        doc = "[mainstay::deadline]: crate::guide::features"
-    ),
-    doc = "[mainstay::deadline]: crate::deadline",
-    cfg_attr(
-        not(feature = "timeout"),
-        doc = "[mainstay::timeout]: crate::guide::features"
-    ),
-    doc = "[mainstay::timeout]: crate::timeout",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/timeout.md"))]
-pub mod timeout {}
+#[cfg(doctest)]
+#[doc = include_str!("../docs/timeout.md")]
+mod timeout {}
 
 // mainstay-opentelemetry runs the code of this page.
 #[cfg_attr(

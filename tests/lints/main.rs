@@ -88,12 +88,20 @@ fn the_front_page_includes_the_readme_and_has_no_copy() {
 #[test]
 fn the_guide_has_every_page_of_the_manual() {
     let guide = include_str!("../../src/guide.rs");
+    // A layer's page is the head of its module's docs instead.
+    let modules = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src")).unwrap();
+    let heads: String = modules
+        .filter_map(|entry| std::fs::read_to_string(entry.unwrap().path().join("mod.rs")).ok())
+        .collect();
     for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/docs")).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_some_and(|extension| extension == "md") {
             let name = path.file_name().unwrap().to_string_lossy();
             let include = format!("include_str!(\"../docs/{name}\")");
-            assert!(guide.contains(&include), "src/guide.rs lacks {name}");
+            let is_head = heads.contains(&format!("include_str!(\"../../docs/{name}\")"));
+            let is_shown = guide.contains(&format!("{include})]"));
+            assert!(is_head || is_shown, "src/guide.rs lacks {name}");
+            assert!(!(is_head && is_shown), "rustdoc shows {name} twice");
         }
     }
 }
