@@ -962,80 +962,9 @@ pub mod frameworks {}
 #[cfg_attr(doc, doc = include_str!("../docs/grpc.md"))]
 pub mod grpc {}
 
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[any-service.md#a-function-with-a-key]: crate::guide::any_service#a-function-with-a-key",
-    doc = "[any-service.md#duplicates]: crate::guide::any_service#duplicates",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
-    doc = "[consumers.md]: crate::guide::consumers",
-    doc = "[errors.md#was-the-service-down]: crate::guide::errors#was-the-service-down",
-    doc = "[first-steps.md#the-client]: crate::guide::first_steps#the-client",
-    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
-    doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
-    doc = "[grpc.md]: crate::guide::grpc",
-    doc = "[grpc.md#a-client]: crate::guide::grpc#a-client",
-    doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
-    doc = "[grpc.md#reads-and-writes]: crate::guide::grpc#reads-and-writes",
-    doc = "[grpc.md#users-roles-and-idempotency-keys]: crate::guide::grpc#users-roles-and-idempotency-keys",
-    cfg_attr(
-        not(feature = "http"),
-        doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::guide::features"
-    ),
-    cfg_attr(
-        not(feature = "idempotency"),
-        doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::guide::features"
-    ),
-    doc = "[mainstay::http::KeyHeader#when-two-requests-are-the-same]: crate::http::KeyHeader#when-two-requests-are-the-same",
-    cfg_attr(
-        not(feature = "idempotency"),
-        doc = "[mainstay::idempotency]: crate::guide::features"
-    ),
-    doc = "[mainstay::idempotency]: crate::idempotency",
-    cfg_attr(
-        not(feature = "idempotency"),
-        doc = "[mainstay::idempotency#http-responses]: crate::guide::features"
-    ),
-    doc = "[mainstay::idempotency#http-responses]: crate::idempotency#http-responses",
-    cfg_attr(
-        not(feature = "idempotency"),
-        doc = "[mainstay::idempotency#rate-limits-and-bulkheads]: crate::guide::features"
-    ),
-    doc = "[mainstay::idempotency#rate-limits-and-bulkheads]: crate::idempotency#rate-limits-and-bulkheads",
-    cfg_attr(
-        not(feature = "idempotency"),
-        doc = "[mainstay::idempotency#when-the-store-is-slow-or-down]: crate::guide::features"
-    ),
-    doc = "[mainstay::idempotency#when-the-store-is-slow-or-down]: crate::idempotency#when-the-store-is-slow-or-down",
-    cfg_attr(
-        not(feature = "idempotency"),
-        doc = "[mainstay::idempotency::MemoryStore#how-large]: crate::guide::features"
-    ),
-    doc = "[mainstay::idempotency::MemoryStore#how-large]: crate::idempotency::MemoryStore#how-large",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/README.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html"
-    ),
-    doc = "[postgres/README.md]: crate::guide::elsewhere#stores-postgres-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/README.md#production-set-up]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#production-set-up"
-    ),
-    doc = "[postgres/README.md#production-set-up]: crate::guide::elsewhere#stores-postgres-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
-    ),
-    doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = "[servers.md#overload]: crate::guide::servers#overload",
-    doc = "[servers.md#your-own-error-responses]: crate::guide::servers#your-own-error-responses",
-    doc = "[status.md#shutdown]: crate::guide::status#shutdown",
-    doc = "[timeout.md#how-it-works]: crate::guide::timeout#how-it-works",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/idempotency.md"))]
-pub mod idempotency {}
+#[cfg(doctest)]
+#[doc = include_str!("../docs/idempotency.md")]
+mod idempotency {}
 
 #[cfg_attr(
     all(doc, not(doctest)),
