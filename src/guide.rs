@@ -1340,29 +1340,6 @@ pub mod testing {}
 #[doc = include_str!("../docs/timeout.md")]
 mod timeout {}
 
-// mainstay-opentelemetry runs the code of this page.
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[first-steps.md#trace-context]: crate::guide::first_steps#trace-context",
-    doc = "[idempotency.md]: crate::guide::idempotency",
-    doc = "[mainstay::context::Carrier]: crate::context::Carrier",
-    cfg_attr(
-        not(feature = "trace"),
-        doc = "[mainstay::trace]: crate::guide::features"
-    ),
-    doc = "[mainstay::trace]: crate::trace",
-    cfg_attr(
-        docsrs,
-        doc = "[mainstay_opentelemetry]: https://docs.rs/mainstay-opentelemetry/latest/mainstay_opentelemetry/index.html"
-    ),
-    doc = "[mainstay_opentelemetry]: crate::guide::elsewhere#crates-opentelemetry-readme-md",
-    doc = "[status.md#shutdown]: crate::guide::status#shutdown",
-    doc = ""
-)]
-#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/tracing.md"))]
-pub mod tracing {}
-
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",

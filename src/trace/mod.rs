@@ -1,21 +1,15 @@
 //! Carries W3C Trace Context from service to service.
 //!
-//! Start with [the guide](crate::guide::tracing), which shows how to get the trace id into your log
-//! lines. This page is the reference.
+#![cfg_attr(all(doc, not(doctest)), doc = include_str!("../../docs/tracing.md"))]
 //!
+//! # Single layers
 //! - [`TraceServerLayer`] reads the trace of an incoming request, or starts one. Use it around
 //!   every server.
 //! - [`TraceClientLayer`] sends the trace with each outgoing call. Use it around every call that
 //!   leaves the process, over HTTP, gRPC or any other [`Carrier`](crate::context::Carrier).
 //!
-//! A request that crosses five services then keeps one trace id, and each call and each retry has
-//! its own span id. The layers read and write W3C Trace Context level 2 strictly. They pass on a
-//! caller's random flag, but do not set it on a new trace, because older tracers discard such a
-//! header.
-//!
-//! **These layers record no spans.** They carry the ids by which you find the logs and spans of
-//! several services together. For spans, see [below](#with-opentelemetry). **Do not** use them
-//! where another library's layers already write `traceparent`, because only one may write it.
+//! The layers read and write W3C Trace Context level 2 strictly. They record no spans, but carry
+//! the ids by which you find the logs and spans of several services together.
 //!
 //! ```
 //! use mainstay::trace::{TraceClientLayer, TraceServerLayer};
@@ -94,7 +88,7 @@
 //! If this layer starts the trace, it attaches the new context to the request, and sends that
 //! context itself instead of a child. Each attempt of an outer retry layer would then start its own
 //! trace. So if there is no server layer, start the trace around the whole operation. With
-//! OpenTelemetry, [use a span instead](crate::guide::tracing#background-jobs).
+//! OpenTelemetry, [use a span instead](#background-jobs).
 //!
 //! ```
 //! use mainstay::Rng;
@@ -122,8 +116,8 @@
 //! receive that decision. Services with OpenTelemetry's defaults follow it: they record only
 //! sampled traces.
 //!
-//! **A trace that starts in one of these layers is marked as sampled, unless a [`Sampler`] decides
-//! otherwise.** These layers record no spans, but an unsampled trace would keep all downstream
+//! A trace that starts in one of these layers is marked as sampled, unless a [`Sampler`] decides
+//! otherwise. These layers record no spans, but an unsampled trace would keep all downstream
 //! services from recording theirs. OpenTelemetry's default sampler sets the same flag. The flag
 //! only means that the caller *may* have recorded the trace.
 //!
@@ -143,21 +137,13 @@
 //! | [`Sampler`] | Samples |
 //! |---|---|
 //! | [`Always`] | every trace, as without a sampler |
-//! | [`Never`] | no trace |
+//! | [`Never`] | no trace. At an edge, that turns off recording in all services behind it |
 //! | [`ByRatio`] | the traces that OpenTelemetry's `TraceIdRatioBased` samples |
 //! | [`ByThreshold`] | the traces that OpenTelemetry's consistent probability sampling samples |
 //! | [`ParentBased`] | the traces that the peer sampled, if a boundary discarded the peer's context |
 //! | a closure | as it decides |
 //!
-//! # With OpenTelemetry
-//! **If only other services use it.** By default ([`Writer::Own`]), each outgoing call has a new
-//! span id. No service records that span, so the tracing backend cannot connect the downstream
-//! spans with the upstream ones. [`Writer::Forward`] sends the caller's span id unchanged, which
-//! keeps the tree complete. Use it in a service that records no spans, between services that do.
-//!
-//! **If this service uses it.** The crate `mainstay-opentelemetry` adds a span for each request and
-//! each attempt. [`guide::tracing`](crate::guide::tracing) shows the set-up.
-//!
+//! # With another tracing library
 //! If another library writes the headers, such as `tower-otel`, use these layers to correct the
 //! headers that it reads and writes. OpenTelemetry's propagator for Rust (0.33) takes the first of
 //! several `traceparent` fields, reads only one `tracestate` field, and accepts ids of the wrong
@@ -181,19 +167,8 @@
 //!
 //! # Rejections
 //! None. Responses, errors and readiness pass through unchanged. The error type does not have to
-//! implement `StackError`.
-//!
-//! # Defaults
-//! | Setting | Default | Range |
-//! |---|---|---|
-//! | [`boundary`](TraceServerLayer::boundary) | [`Boundary::Continue`] | |
-//! | [`sampler`](TraceServerLayer::sampler) | none: every trace that starts here is sampled | |
-//! | [`b3`](TraceServerLayer::b3) | off | |
-//! | [`state_bytes_max`](TraceServerLayer::state_bytes_max) | 8192 | at least 512 |
-//! | [`attach`](TraceServerLayer::attach) | on | |
-//! | [`baggage`](TraceServerLayer::baggage) | off | |
-//! | [`writer`](TraceClientLayer::writer) | [`Writer::Own`] | |
-//! | [`enabled`](TraceConfig::enabled), through the [`TraceHandle`] | on; requests pass through a layer that is off unchanged | |
+//! implement `StackError`. A layer that its [`TraceHandle`] has turned off also leaves requests
+//! unchanged.
 //!
 //! # Telemetry
 //! | Metric | Meaning |
@@ -226,20 +201,12 @@
 //! (`tracing_subscriber::fmt`) appends them each time. Nothing else depends on a span. Header
 //! values are never logged and never used as labels.
 //!
-//! # Anti-patterns
-//! - [`Boundary::Continue`] for public clients: they can then choose the ids, have every request
-//!   sampled, and fill the `tracestate` and the baggage of your calls.
-//! - The client layer outside the retry: all attempts then have the same span id.
-//! - Two layers that write `traceparent`: the callee's span then has a parent that no service
-//!   recorded.
-//! - [`Never`] at an edge to save work in this service: it turns off recording in all services
-//!   behind it.
-//!
 //! # In a stack
 //! Server: outside every layer that may reject a request, so that the logs of a rejection have the
 //! ids. Only `http::RespondLayer` belongs outside it.
 //!
-//! Client: inside the retry and the breaker, outside the transport.
+//! Client: inside the retry and the breaker, outside the transport. Outside the retry, all attempts
+//! would have the same span id.
 
 mod client;
 mod config;
