@@ -27,7 +27,7 @@ impl Default for ElectionConfig {
 impl<S> ElectionConfig<S> {
     /// Seals a resource at the start of each term, so that it rejects the writes of earlier
     /// leaders. Watchers and campaigns are notified only after that. The lease is renewed in the
-    /// meantime.
+    /// meantime. By default, nothing is sealed.
     ///
     /// Sealing must end one `margin` before the term's first lease expires; renewals do not extend
     /// that time. If it fails or is late, the election releases the lease and campaigns again after
