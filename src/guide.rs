@@ -50,11 +50,6 @@
     doc = "[layers.md]: crate::guide::layers",
     doc = "[limits.md]: crate::guide::limits",
     doc = "[limits.md#try-a-limit-before-you-enforce-it]: crate::guide::limits#try-a-limit-before-you-enforce-it",
-    cfg_attr(
-        not(feature = "rate"),
-        doc = "[mainstay::rate#a-limit-for-several-processes]: crate::guide::features"
-    ),
-    doc = "[mainstay::rate#a-limit-for-several-processes]: crate::rate#a-limit-for-several-processes",
     doc = "[measurements/README.md]: crate::guide::elsewhere#docs-measurements-readme-md",
     doc = "[migrating.md]: crate::guide::migrating",
     doc = "[migrating.md#choose-what-happens-in-an-outage]: crate::guide::migrating#choose-what-happens-in-an-outage",
@@ -70,11 +65,6 @@
         doc = "[postgres/README.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html"
     ),
     doc = "[postgres/README.md]: crate::guide::elsewhere#stores-postgres-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[postgres/debezium.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/debezium/index.html"
-    ),
-    doc = "[postgres/debezium.md]: crate::guide::elsewhere#stores-postgres-docs-debezium-md",
     cfg_attr(
         docsrs,
         doc = "[postgres/outbox.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/index.html"
@@ -98,11 +88,6 @@
         doc = "[redis/README.md]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html"
     ),
     doc = "[redis/README.md]: crate::guide::elsewhere#stores-redis-readme-md",
-    cfg_attr(
-        docsrs,
-        doc = "[redis/README.md#failover]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#failover"
-    ),
-    doc = "[redis/README.md#failover]: crate::guide::elsewhere#stores-redis-readme-md",
     doc = "[releasing.md]: crate::guide::releasing",
     cfg_attr(
         docsrs,
@@ -115,11 +100,6 @@
     ),
     doc = "[replication/clocks.md]: crate::guide::elsewhere#crates-replication-docs-clocks-md",
     doc = "[replication/merging.md]: crate::guide::elsewhere#crates-replication-docs-merging-md",
-    cfg_attr(
-        docsrs,
-        doc = "[replication/register.md#in-a-partition]: https://docs.rs/mainstay-replication/latest/mainstay_replication/struct.Register.html#in-a-partition"
-    ),
-    doc = "[replication/register.md#in-a-partition]: crate::guide::elsewhere#crates-replication-docs-register-md",
     doc = "[retry-storm.md]: crate::guide::retry_storm",
     doc = "[retry.md]: crate::guide::retry",
     doc = "[retry.md#choose-the-errors]: crate::guide::retry#choose-the-errors",
@@ -1382,6 +1362,61 @@ pub mod sdks {}
 )]
 #[cfg_attr(doc, doc = include_str!("../SECURITY.md"))]
 pub mod security {}
+
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
+    doc = "[balancing.md]: crate::guide::balancing",
+    doc = "[clients.md]: crate::guide::clients",
+    doc = "[coordination.md]: crate::guide::coordination",
+    cfg_attr(
+        docsrs,
+        doc = "[etcd/settings.md]: https://docs.rs/mainstay-etcd/latest/mainstay_etcd/struct.SettingsWatch.html"
+    ),
+    doc = "[etcd/settings.md]: crate::guide::elsewhere#stores-etcd-docs-settings-md",
+    doc = "[idempotency.md]: crate::guide::idempotency",
+    cfg_attr(
+        not(feature = "rate"),
+        doc = "[mainstay::rate#a-limit-for-several-processes]: crate::guide::features"
+    ),
+    doc = "[mainstay::rate#a-limit-for-several-processes]: crate::rate#a-limit-for-several-processes",
+    doc = "[measurements/figures.md#generated]: crate::guide::elsewhere#docs-measurements-figures-md",
+    doc = "[migrating.md]: crate::guide::migrating",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/debezium.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/debezium/index.html"
+    ),
+    doc = "[postgres/debezium.md]: crate::guide::elsewhere#stores-postgres-docs-debezium-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/outbox.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/outbox/index.html"
+    ),
+    doc = "[postgres/outbox.md]: crate::guide::elsewhere#stores-postgres-docs-outbox-md",
+    cfg_attr(
+        docsrs,
+        doc = "[postgres/replicas.md]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/replicas/index.html"
+    ),
+    doc = "[postgres/replicas.md]: crate::guide::elsewhere#stores-postgres-docs-replicas-md",
+    cfg_attr(
+        docsrs,
+        doc = "[redis/README.md#failover]: https://docs.rs/mainstay-redis/latest/mainstay_redis/index.html#failover"
+    ),
+    doc = "[redis/README.md#failover]: crate::guide::elsewhere#stores-redis-readme-md",
+    doc = "[replication/merging.md]: crate::guide::elsewhere#crates-replication-docs-merging-md",
+    cfg_attr(
+        docsrs,
+        doc = "[replication/register.md#in-a-partition]: https://docs.rs/mainstay-replication/latest/mainstay_replication/struct.Register.html#in-a-partition"
+    ),
+    doc = "[replication/register.md#in-a-partition]: crate::guide::elsewhere#crates-replication-docs-register-md",
+    cfg_attr(
+        docsrs,
+        doc = "[saga/README.md]: https://docs.rs/mainstay-saga/latest/mainstay_saga/index.html"
+    ),
+    doc = "[saga/README.md]: crate::guide::elsewhere#crates-saga-readme-md",
+    doc = ""
+)]
+#[cfg_attr(doc, doc = include_str!("../docs/scope.md"))]
+pub mod scope {}
 
 #[cfg_attr(
     all(doc, not(doctest)),
