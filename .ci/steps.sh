@@ -498,7 +498,7 @@ step_frameworks() {
     CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/frameworks tested cargo test --locked --quiet "$manifest"
 }
 
-# The table of middleware in docs/idempotency.md, with the real crates.
+# The table of middleware in docs/middleware.md, with the real crates.
 step_middleware() {
     check_package middleware
 }

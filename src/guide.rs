@@ -1090,6 +1090,22 @@ pub mod limits {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[breaker.md#a-timeout-of-your-own]: crate::guide::breaker#a-timeout-of-your-own",
+    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
+    doc = "[grpc.md#interceptors-and-other-layers]: crate::guide::grpc#interceptors-and-other-layers",
+    doc = "[idempotency.md#names-and-scopes]: crate::guide::idempotency#names-and-scopes",
+    doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
+    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
+    doc = "[servers.md#overload]: crate::guide::servers#overload",
+    doc = "[troubleshooting.md#with-from_fn]: crate::guide::troubleshooting#with-from_fn",
+    doc = ""
+)]
+#[cfg_attr(doc, doc = include_str!("../docs/middleware.md"))]
+pub mod middleware {}
+
+#[cfg_attr(
+    all(doc, not(doctest)),
+    doc = "",
     doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
     doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     doc = "[batch-mode.md]: crate::guide::batch_mode",
@@ -1426,12 +1442,9 @@ pub mod scope {}
     doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[examples/six_layers.rs]: crate::guide::elsewhere#examples-six_layers-rs",
-    doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
-    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
     doc = "[idempotency.md]: crate::guide::idempotency",
-    doc = "[idempotency.md#with-axum]: crate::guide::idempotency#with-axum",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
     cfg_attr(
         not(feature = "http"),
@@ -1450,7 +1463,6 @@ pub mod scope {}
     doc = "[status.md#websockets-and-spawned-tasks]: crate::guide::status#websockets-and-spawned-tasks",
     doc = "[timeout.md]: crate::guide::timeout",
     doc = "[tracing.md]: crate::guide::tracing",
-    doc = "[troubleshooting.md#with-from_fn]: crate::guide::troubleshooting#with-from_fn",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/servers.md"))]

@@ -12,7 +12,7 @@ const PAGES: [(&str, &str); 3] = [
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 15] = [
+const PAGES_BY_SECTION: [(&str, &str); 16] = [
     ("", "../../docs/recipes.md"),
     ("any-service-", "../../docs/any-service.md"),
     ("batch-mode-", "../../docs/batch-mode.md"),
@@ -21,6 +21,7 @@ const PAGES_BY_SECTION: [(&str, &str); 15] = [
     ("grpc-", "../../docs/grpc.md"),
     ("idempotency-", "../../docs/idempotency.md"),
     ("migrating-", "../../docs/migrating.md"),
+    ("middleware-", "../../docs/middleware.md"),
     ("readme-", "../../README.md"),
     ("retry-", "../../docs/retry.md"),
     ("scheduled-jobs-", "../../docs/scheduled-jobs.md"),

@@ -1,6 +1,6 @@
 //! Puts real middleware on both sides of the idempotency layer.
 //!
-//! Each row of the table "Your other middleware" in `docs/idempotency.md` has tests for its right
+//! Each row of the table "Your other middleware" in `docs/middleware.md` has tests for its right
 //! place, and for the harm on the other side. If a harm disappears, change the row too.
 
 // The test kit.

@@ -1,4 +1,4 @@
-//! The code for axum-login and tower-sessions in `docs/idempotency.md`.
+//! The code for axum-login and tower-sessions in `docs/middleware.md`.
 
 mod tests;
 

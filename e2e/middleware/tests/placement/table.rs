@@ -1,4 +1,4 @@
-//! The table in `docs/idempotency.md` and the tests have the same rows.
+//! The table in `docs/middleware.md` and the tests have the same rows.
 //!
 //! A comment `// Row: <first column>` applies to the tests up to the next such comment.
 
@@ -15,7 +15,7 @@ fn each_row_has_tests_for_both_sides() {
 }
 
 fn documented_rows() -> BTreeSet<String> {
-    let page = read_to_string("../../docs/idempotency.md").unwrap();
+    let page = read_to_string("../../docs/middleware.md").unwrap();
     page.lines()
         .skip_while(|line| *line != "### Your other middleware")
         .skip_while(|line| !line.starts_with("|-"))

@@ -116,7 +116,7 @@ mod write {
 mod roles {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/idempotency-a-check-of-roles.rs"));
+    include!(concat!(env!("OUT_DIR"), "/middleware-a-check-of-roles.rs"));
 }
 
 mod key_modes;

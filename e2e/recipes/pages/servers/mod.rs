@@ -1,4 +1,4 @@
-//! The programs of `docs/servers.md`.
+//! The programs of `docs/servers.md`, and the order in `docs/middleware.md`.
 
 mod single_layers {
     mod tests;
@@ -18,5 +18,5 @@ mod own_errors {
 mod order {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/servers-the-order.rs"));
+    include!(concat!(env!("OUT_DIR"), "/middleware-the-order.rs"));
 }

@@ -118,11 +118,9 @@ async fn order_during_a_logout_succeeds_without_a_new_session() {
 fn pages_name_the_tested_versions() {
     let manifest = read_to_string("Cargo.toml").unwrap();
     for (page, name) in [
-        ("first-steps", "axum-login"),
-        ("first-steps", "axum-sqlx-tx"),
-        ("first-steps", "tower-sessions"),
-        ("idempotency", "axum-login"),
-        ("idempotency", "tower-sessions"),
+        ("middleware", "axum-login"),
+        ("middleware", "axum-sqlx-tx"),
+        ("middleware", "tower-sessions"),
     ] {
         let (_, rest) = manifest.split_once(&format!("\n{name} = \"")).unwrap();
         let (version, _) = rest.split_once('"').unwrap();

@@ -32,7 +32,7 @@ async fn buy(app: &Router, path: &str, token: &str) -> u16 {
     response.status().as_u16()
 }
 
-/// Adds the layer of "Routes without users" in `docs/idempotency.md`.
+/// Adds the layer of "Routes without users" in `docs/middleware.md`.
 fn for_guests(routes: Router) -> Router {
     let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
     let guests = IdempotencyLayer::http("guests", IdempotencyConfig::at_most_once(), store);

@@ -143,7 +143,7 @@ fn inject_sends_the_span_id_unchanged() {
     assert_eq!(sent, headers);
 }
 
-/// The table "The order" of `docs/servers.md`.
+/// The table "The order" of `docs/middleware.md`.
 #[tokio::test(start_paused = true)]
 async fn debug_line_of_a_rejection_has_the_id() {
     let (log, _default) = Log::capture("mainstay=debug");
