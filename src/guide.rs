@@ -1442,10 +1442,12 @@ pub mod scope {}
     doc = "[bulkhead.md#how-do-i]: crate::guide::bulkhead#how-do-i",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[examples/six_layers.rs]: crate::guide::elsewhere#examples-six_layers-rs",
+    doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[grpc.md#a-server]: crate::guide::grpc#a-server",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
+    doc = "[limits.md#limits-by-plan]: crate::guide::limits#limits-by-plan",
     cfg_attr(
         not(feature = "http"),
         doc = "[mainstay::http::DrainBodyLayer]: crate::guide::features"
@@ -1456,6 +1458,7 @@ pub mod scope {}
         doc = "[mainstay::http::RespondLayer]: crate::guide::features"
     ),
     doc = "[mainstay::http::RespondLayer]: crate::http::RespondLayer",
+    doc = "[middleware.md]: crate::guide::middleware",
     doc = "[migrating.md#towers-layers-in-axum]: crate::guide::migrating#towers-layers-in-axum",
     doc = "[retry.md#a-key-from-a-caller]: crate::guide::retry#a-key-from-a-caller",
     doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",

@@ -11,7 +11,10 @@ mod plans {
 mod route_timeout {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/a-timeout-for-one-route.rs"));
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/servers-a-timeout-for-one-route.rs"
+    ));
 }
 
 mod token {
