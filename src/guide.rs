@@ -741,6 +741,8 @@ pub mod degradation {}
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#responses]: crate::guide::idempotency#responses",
+    doc = "[mainstay::error#a-stack-inside-another-stack]: crate::error#a-stack-inside-another-stack",
+    doc = "[mainstay::error#towers-layers-between-mainstays-layers]: crate::error#towers-layers-between-mainstays-layers",
     doc = "[mainstay::error::Kind]: crate::error::Kind",
     cfg_attr(
         not(feature = "retry"),
@@ -749,7 +751,6 @@ pub mod degradation {}
     doc = "[mainstay::retry#causes]: crate::retry#causes",
     doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
     doc = "[operations.md#logs]: crate::guide::operations#logs",
-    doc = "[retry.md#a-stack-inside-another-stack]: crate::guide::retry#a-stack-inside-another-stack",
     doc = "[retry.md#how-do-i]: crate::guide::retry#how-do-i",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
     doc = ""

@@ -12,11 +12,12 @@ const PAGES: [(&str, &str); 3] = [
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 16] = [
+const PAGES_BY_SECTION: [(&str, &str); 17] = [
     ("", "../../docs/recipes.md"),
     ("any-service-", "../../docs/any-service.md"),
     ("batch-mode-", "../../docs/batch-mode.md"),
     ("clients-", "../../docs/clients.md"),
+    ("errors-", "../../docs/errors.md"),
     ("first-steps-", "../../docs/first-steps.md"),
     ("grpc-", "../../docs/grpc.md"),
     ("idempotency-", "../../docs/idempotency.md"),

@@ -19,10 +19,7 @@ macro_rules! eprintln {
 mod function {
     mod tests;
 
-    include!(concat!(
-        env!("OUT_DIR"),
-        "/first-steps-an-async-function.rs"
-    ));
+    include!(concat!(env!("OUT_DIR"), "/errors-match-a-rejection.rs"));
 }
 
 mod axum_server {
