@@ -893,13 +893,11 @@ pub mod frameworks {}
     all(doc, not(doctest)),
     doc = "",
     doc = "[breaker.md]: crate::guide::breaker",
-    doc = "[degradation.md]: crate::guide::degradation",
     doc = "[errors.md]: crate::guide::errors",
     doc = "[examples/grpc/README.md]: crate::guide::elsewhere#examples-grpc-readme-md",
     doc = "[examples/grpc/src/server.rs]: crate::guide::elsewhere#examples-grpc-src-server-rs",
     doc = "[idempotency.md]: crate::guide::idempotency",
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::idempotency#the-size-of-the-memory-store",
-    doc = "[idempotency.md#your-other-middleware]: crate::guide::idempotency#your-other-middleware",
     cfg_attr(
         not(feature = "breaker"),
         doc = "[mainstay::breaker#idempotency-keys]: crate::guide::features"
@@ -910,6 +908,16 @@ pub mod frameworks {}
         doc = "[mainstay::bulkhead::BulkheadConfig::queue]: crate::guide::features"
     ),
     doc = "[mainstay::bulkhead::BulkheadConfig::queue]: crate::bulkhead::BulkheadConfig::queue",
+    cfg_attr(
+        not(feature = "grpc"),
+        doc = "[mainstay::grpc#retries]: crate::guide::features"
+    ),
+    doc = "[mainstay::grpc#retries]: crate::grpc#retries",
+    cfg_attr(
+        not(feature = "grpc"),
+        doc = "[mainstay::grpc#time-limits]: crate::guide::features"
+    ),
+    doc = "[mainstay::grpc#time-limits]: crate::grpc#time-limits",
     cfg_attr(
         not(feature = "grpc"),
         doc = "[mainstay::grpc::ByCode]: crate::guide::features"
@@ -934,10 +942,10 @@ pub mod frameworks {}
         doc = "[mainstay::timeout#a-stalled-tonic-channel]: crate::guide::features"
     ),
     doc = "[mainstay::timeout#a-stalled-tonic-channel]: crate::timeout#a-stalled-tonic-channel",
+    doc = "[middleware.md#your-other-middleware]: crate::guide::middleware#your-other-middleware",
     doc = "[operations.md#metrics]: crate::guide::operations#metrics",
-    doc = "[testing.md#injected-faults]: crate::guide::testing#injected-faults",
+    doc = "[testing.md#a-grpc-client-and-server]: crate::guide::testing#a-grpc-client-and-server",
     doc = "[timeout.md]: crate::guide::timeout",
-    doc = "[timeout.md#how-do-i]: crate::guide::timeout#how-do-i",
     doc = ""
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/grpc.md"))]

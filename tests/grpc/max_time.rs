@@ -243,7 +243,7 @@ async fn read_is_retried_if_its_hedge_exceeds_max_too() {
     assert_eq!(attempts.load(SeqCst), 103);
 }
 
-/// The remedies under "Time limits" in `docs/grpc.md`.
+/// The remedies under "Time limits" in `src/grpc/mod.rs`.
 #[tokio::test(start_paused = true)]
 async fn deadline_or_retry_timeouts_ends_a_hung_read_at_max() {
     let stack = || Stack::tonic_client("kit", reads()).send_deadline(config(MAX));

@@ -1,4 +1,4 @@
-//! The advice on uploads in `docs/grpc.md`.
+//! The advice on uploads in `docs/grpc.md` and `src/grpc/mod.rs`.
 
 use std::convert::Infallible;
 use std::time::Duration;
