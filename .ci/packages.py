@@ -46,7 +46,6 @@ PROGRAMS = [
     "trace_id",
     "keys_server",
     "keys_client",
-    "careful_client",
     "leader",
     "messages",
     "six_layers",
@@ -63,7 +62,7 @@ MAINS = {
     "existing_app": "let _ = protect(Router::new(), CorsLayer::new()).unwrap();",
     "trace_id": "let _ = traced(Router::new()).unwrap();",
     "six_layers": 'let routes = Router::new().route("/", axum::routing::get("ok")); '
-    "let _ = six_layers(routes, &Registry::new()).unwrap();",
+    "let _ = six_layers(routes).unwrap();",
 }
 HEAD = '[workspace]\n\n[package]\nname = "user"\nedition = "2024"\n\n[profile.dev]\ndebug = false\n\n'
 
@@ -135,7 +134,7 @@ def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> No
     cargo(folder, "build", *(f"--bin={name}" for name in FIRST_PROGRAMS))
     assert output_of("layers") == "7 is in stock\n"
     output_of("axum_route")
-    assert output_of("function").startswith("the service returned")
+    assert output_of("function") == "12 in stock\n"
     with subprocess.Popen([TARGET / "debug/server"]) as server:
         try:
             wait_for(port)

@@ -10,7 +10,7 @@ A program that is marked `no_run` needs a server or never ends, so it is only bu
 of the README.
 
 The short examples count as pages: their first comment names their features. `handler` is an axum handler that returns
-a `CallError`, with the README's lines. `keys` runs the server and the clients of the first steps' idempotency keys.
+a `CallError`, with the README's lines. `keys` runs the server and the client of the first steps' idempotency keys.
 """
 
 import http.client
@@ -155,12 +155,12 @@ def wait_for(port: int) -> None:
 
 
 def build_keys(package: Path, port: int) -> dict[str, str]:
-    """Builds the server and the two clients of the first steps. Returns their files by name."""
+    """Builds the server and the client of the first steps. Returns their files by name."""
     page = (ROOT / FIRST_STEPS).read_text(encoding="utf-8").replace(":3000", f":{port}")
     text = page.partition("### The server\n")[2].partition("### The three rules\n")[0]
     create_package(package, first_steps_dependencies(text.partition("```rust")[0]))
     programs = [code for language, code in BLOCK.findall(text) if language.startswith("rust")]
-    for name, code in zip(("server", "client", "careful_client"), programs, strict=True):
+    for name, code in zip(("server", "client"), programs, strict=True):
         (package / f"src/bin/{name}.rs").write_text(code, encoding="utf-8")
     command = ["cargo", "build", "--quiet", "--message-format=json-render-diagnostics"]
     built = map(json.loads, subprocess.check_output(command, cwd=package, text=True).splitlines())
@@ -178,13 +178,13 @@ def order_and_leave(port: int, item: str) -> None:
         connection.close()
 
 
-def check_outages(careful_client: str, port: int) -> None:
+def check_outages(program: str, port: int) -> None:
     """Runs the client without a server, and then with one that takes the request and never responds."""
-    refused = subprocess.run([careful_client], capture_output=True, text=True, check=False, timeout=120)
+    refused = subprocess.run([program], capture_output=True, text=True, check=False, timeout=120)
     assert refused.returncode != 0 and "was not sent" in refused.stderr, refused
     with socket.create_server(("127.0.0.1", port)) as listener:
         listener.settimeout(60)
-        with subprocess.Popen([careful_client], stderr=subprocess.PIPE, text=True) as client:
+        with subprocess.Popen([program], stderr=subprocess.PIPE, text=True) as client:
             with listener.accept()[0] as connection:
                 connection.recv(1024)
                 listener.close()
@@ -195,22 +195,20 @@ def check_outages(careful_client: str, port: int) -> None:
 def check_keys(package: Path) -> None:
     port = free_port()
     programs = build_keys(package, port)
-    check_outages(programs["careful_client"], port)
+    check_outages(programs["client"], port)
     with subprocess.Popen([programs["server"]], stdout=subprocess.PIPE, text=True) as server:
         try:
             wait_for(port)
             for is_replay in ("false", "true"):
                 printed = subprocess.check_output([programs["client"]], text=True, timeout=120)
                 assert printed == f"ordered tea, replay: {is_replay}\n", printed
-            printed = subprocess.check_output([programs["careful_client"]], text=True, timeout=120)
-            assert printed == "ordered coffee\n", printed
             order_and_leave(port, "milk")
             server.terminate()
             log = server.communicate(timeout=60)[0]
         finally:
             server.kill()
     assert server.returncode == 0 and "WARN" not in log, log
-    assert re.findall(r"^ordered (\w+)", log, re.MULTILINE) == ["tea", "coffee", "milk"], log
+    assert re.findall(r"^ordered (\w+)", log, re.MULTILINE) == ["tea", "milk"], log
     print("keys: the server orders once for each key, and finishes its order at SIGTERM", flush=True)
 
 

@@ -1,5 +1,5 @@
 //! The programs of `docs/first-steps.md`, and those that continue them on other pages. The step
-//! `pages` also runs the server and its clients as processes.
+//! `pages` also runs the server and its client as processes.
 
 /// Records the lines that a program prints on its main thread.
 macro_rules! println {
