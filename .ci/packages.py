@@ -36,6 +36,8 @@ SECTIONS = [
 # The Rust blocks of these pages and sections, in their order.
 PROGRAMS = [
     "client",
+    "read",
+    "keys_app",
     "axum_route",
     "tonic_service",
     "quorum",
@@ -52,10 +54,11 @@ PROGRAMS = [
     "lost_lock",
 ]
 # These need only the README's first Cargo lines.
-FIRST_PROGRAMS = ["client", "axum_route", "layers", "function", "server"]
+FIRST_PROGRAMS = ["client", "read", "axum_route", "layers", "function", "server"]
 OTHER_PROGRAMS = [name for name in PROGRAMS if name not in FIRST_PROGRAMS]
 # The bodies of `main` for the blocks that have none.
 MAINS = {
+    "keys_app": "let _ = app().unwrap();",
     "axum_route": "let _ = app().unwrap();",
     "tonic_service": 'let channel = Channel::from_static("http://127.0.0.1:0").connect_lazy(); '
     "let _ = (server().unwrap(), client(channel).unwrap());",
@@ -133,6 +136,7 @@ def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> No
         (folder / f"src/bin/{name}.rs").write_text(code + main, encoding="utf-8")
     cargo(folder, "build", *(f"--bin={name}" for name in FIRST_PROGRAMS))
     assert output_of("layers") == "7 is in stock\n"
+    assert output_of("read") == "12 in stock\n"
     output_of("axum_route")
     assert output_of("function") == "12 in stock\n"
     with subprocess.Popen([TARGET / "debug/server"]) as server:
@@ -151,6 +155,7 @@ def run_with_features(folder: Path, text: str) -> None:
     cargo(folder, "add", "tower-http@0.7", "--features=cors,trace")
     cargo(folder, "add", "tracing-subscriber@0.3", "--features=env-filter")
     cargo(folder, "build", *(f"--bin={name}" for name in OTHER_PROGRAMS), *features)
+    output_of("keys_app")
     output_of("tonic_service")
     assert output_of("quorum") == "leading with the fencing token 1\n"
     output_of("existing_app")

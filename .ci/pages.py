@@ -34,6 +34,8 @@ SHORT = "timeout retry breaker bulkhead idempotency trace six_layers quorum"
 EXAMPLES = [f"examples/{name}.rs" for name in SHORT.split()]
 FIRST_STEPS = "docs/first-steps.md"
 SECTIONS = [
+    "README.md#An async function",
+    "README.md#An axum server with idempotency keys",
     "README.md#A tonic server and client",
     "README.md#A leader lock",
     "README.md#Compose the layers",

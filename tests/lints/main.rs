@@ -82,7 +82,7 @@ fn the_front_page_includes_the_readme_and_has_no_copy() {
     let readme = include_str!("../../README.md");
     let blocks = readme.split("```").skip(1).step_by(2);
     let programs = blocks.filter(|block| block.starts_with("rust")).count();
-    assert_eq!(programs, 5, "more programs belong in docs/first-steps.md");
+    assert_eq!(programs, 7, "more programs belong in docs/first-steps.md");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The README's programs for tonic and the lock, and its sentence on the breaker's ratio.
+//! The README's programs for tonic and the lock, and its breaker with a ratio.
 
 mod breaker;
 mod lock;
