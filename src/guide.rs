@@ -861,6 +861,7 @@ pub mod features {}
     doc = "[status.md#shutdown]: crate::guide::status#shutdown",
     doc = "[status.md#your-own-shutdown]: crate::guide::status#your-own-shutdown",
     doc = "[tracing.md]: crate::guide::tracing",
+    doc = "[tracing.md#when-to-use-it]: crate::guide::tracing#when-to-use-it",
     doc = "[troubleshooting.md]: crate::guide::troubleshooting",
     doc = ""
 )]
