@@ -81,6 +81,9 @@ pub mod limits {}
 #[cfg_attr(doc, doc = include_str!("../docs/outages.md"))]
 pub mod outages {}
 
+#[cfg_attr(doc, doc = include_str!("../docs/middleware.md"))]
+pub mod middleware {}
+
 #[cfg_attr(doc, doc = include_str!("../docs/migrating.md"))]
 pub mod migrating {}
 
@@ -108,6 +111,9 @@ pub mod sdks {}
 
 #[cfg_attr(doc, doc = include_str!("../SECURITY.md"))]
 pub mod security {}
+
+#[cfg_attr(doc, doc = include_str!("../docs/scope.md"))]
+pub mod scope {}
 
 #[cfg_attr(doc, doc = include_str!("../docs/servers.md"))]
 pub mod servers {}

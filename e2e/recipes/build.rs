@@ -12,15 +12,17 @@ const PAGES: [(&str, &str); 3] = [
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 15] = [
+const PAGES_BY_SECTION: [(&str, &str); 17] = [
     ("", "../../docs/recipes.md"),
     ("any-service-", "../../docs/any-service.md"),
     ("outages-", "../../docs/outages.md"),
     ("clients-", "../../docs/clients.md"),
+    ("errors-", "../../docs/errors.md"),
     ("first-steps-", "../../docs/first-steps.md"),
     ("grpc-", "../../docs/grpc.md"),
     ("idempotency-", "../../docs/idempotency.md"),
     ("migrating-", "../../docs/migrating.md"),
+    ("middleware-", "../../docs/middleware.md"),
     ("readme-", "../../README.md"),
     ("retry-", "../../docs/retry.md"),
     ("scheduled-jobs-", "../../docs/scheduled-jobs.md"),

@@ -1,5 +1,5 @@
 //! The programs of `docs/first-steps.md`, and those that continue them on other pages. The step
-//! `pages` also runs the server and its clients as processes.
+//! `pages` also runs the server and its client as processes.
 
 /// Records the lines that a program prints on its main thread.
 macro_rules! println {
@@ -19,10 +19,7 @@ macro_rules! eprintln {
 mod function {
     mod tests;
 
-    include!(concat!(
-        env!("OUT_DIR"),
-        "/first-steps-an-async-function.rs"
-    ));
+    include!(concat!(env!("OUT_DIR"), "/errors-match-a-rejection.rs"));
 }
 
 mod axum_server {
@@ -116,7 +113,7 @@ mod write {
 mod roles {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/idempotency-a-check-of-roles.rs"));
+    include!(concat!(env!("OUT_DIR"), "/middleware-a-check-of-roles.rs"));
 }
 
 mod key_modes;
