@@ -246,10 +246,6 @@ pub mod balancing {}
 #[cfg_attr(doc, doc = include_str!("../docs/batch-mode.md"))]
 pub mod batch_mode {}
 
-// `e2e/recipes` runs the code of this page.
-#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/batching.md"))]
-pub mod batching {}
-
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
@@ -1333,17 +1329,6 @@ pub mod retry {}
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/retry-storm.md"))]
 pub mod retry_storm {}
-
-// `e2e/recipes` runs the code of this page.
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[balancing.md]: crate::guide::balancing",
-    doc = "[breaker.md]: crate::guide::breaker",
-    doc = ""
-)]
-#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/scatter.md"))]
-pub mod scatter {}
 
 #[cfg_attr(
     all(doc, not(doctest)),

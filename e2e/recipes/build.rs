@@ -4,11 +4,7 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::{env, fs};
 
-const PAGES: [(&str, &str); 3] = [
-    ("batching.rs", "../../docs/batching.md"),
-    ("scatter.rs", "../../docs/scatter.md"),
-    ("merging.rs", "../../crates/replication/docs/merging.md"),
-];
+const PAGES: [(&str, &str); 1] = [("merging.rs", "../../crates/replication/docs/merging.md")];
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.

@@ -13,7 +13,7 @@ mod batching {
 
     use catalog::{Api, ApiError, Token};
 
-    include!(concat!(env!("OUT_DIR"), "/batching.rs"));
+    include!("../../../examples/recipes/batching.rs");
 }
 
 #[expect(unused_qualifications, reason = "each block must compile alone")]
@@ -53,6 +53,15 @@ mod grpc_status {
     ));
 }
 
+mod ledger {
+    include!("../../../examples/recipes/ledger.rs");
+
+    #[test]
+    fn assertions_of_the_program_hold() {
+        main().unwrap();
+    }
+}
+
 mod merging {
     mod network;
     mod tests;
@@ -80,7 +89,7 @@ mod scatter {
     /// The shard's number, or an error for a wrong query.
     type Reply = Result<usize, &'static str>;
 
-    include!(concat!(env!("OUT_DIR"), "/scatter.rs"));
+    include!("../../../examples/recipes/scatter.rs");
 }
 
 mod second_service {

@@ -1,4 +1,4 @@
-//! The code of `docs/batching.md`.
+//! The code of `examples/recipes/batching.rs`.
 
 use std::sync::Mutex;
 

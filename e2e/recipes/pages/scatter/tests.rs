@@ -1,4 +1,4 @@
-//! The code of `docs/scatter.md`.
+//! The code of `examples/recipes/scatter.rs`.
 
 use std::future::{Ready, pending};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,4 @@
-//! The recipes of `docs/recipes.md`, one module for each block of code.
+//! Recipes of the guide and of `examples/recipes`, one module for each.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ mod route_timeout {
 mod token {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/a-new-token-after-a-401.rs"));
+    include!("../../../../examples/recipes/token.rs");
 }
 
 mod no_retry {
@@ -41,7 +41,7 @@ mod wait {
 mod no_proxy {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/a-server-without-a-proxy.rs"));
+    include!("../../../../examples/recipes/no_proxy.rs");
 }
 
 mod older_reqwest {
@@ -49,7 +49,7 @@ mod older_reqwest {
 
     use reqwest_0_12 as reqwest;
 
-    include!(concat!(env!("OUT_DIR"), "/reqwest-0.12.rs"));
+    include!("../../../../examples/recipes/reqwest_0_12.rs");
 }
 
 /// Returns the URL of the server.

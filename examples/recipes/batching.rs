@@ -1,16 +1,6 @@
-# Batching
+// Combines concurrent lookups into bulk calls.
+// Before you copy it, read "Batching" in README.md of this folder.
 
-This recipe solves the N+1 problem: it combines concurrent lookups into bulk calls of up to 100 items. Start the lookups
-together, for example with `join_all`. A loop that awaits one lookup at a time gains nothing.
-
-It needs mainstay's default features, `batch-aint-one` 0.16 (Rust 1.87), `futures`, `tokio` and `tower`. You supply
-three types:
-
-- `Api` is your client.
-- `ApiError` is its error. `ApiError::BadItem` means that an invalid item made the whole bulk request fail.
-- `Token` holds a user's credentials. **Its `Debug` output must hide them,** because spans record it.
-
-```rust,ignore
 use batch_aint_one::{Batcher, BatchingPolicy, Limits, Processor};
 use futures::future::{BoxFuture, FutureExt, join_all};
 use mainstay::stack::{CallError, FunctionStack, Stack};
@@ -46,17 +36,22 @@ impl Names {
             .max_key_queued_items(2_000);
         let batcher = Batcher::builder()
             .name("names")
-            .processor(Bulk { api, stack: stack.build()?.into() })
+            .processor(Bulk {
+                api,
+                stack: stack.build()?.into(),
+            })
             .limits(limits.build())
             // The policy `Duration` leaks the tokens of cancelled callers.
             .batching_policy(BatchingPolicy::Immediate)
             .build();
-        Ok(Self { waiters: waiters.build()?.into(), batcher })
+        Ok(Self {
+            waiters: waiters.build()?.into(),
+            batcher,
+        })
     }
 
     async fn get(&self, token: &Token, id: u64) -> Result<Option<String>, BoxError> {
-        let lookup =
-            || async { Ok::<_, BoxError>(self.batcher.add(token.clone(), id).await??) };
+        let lookup = || async { Ok::<_, BoxError>(self.batcher.add(token.clone(), id).await??) };
         self.waiters.run(lookup).await.map_err(CallError::merge)
     }
 }
@@ -91,7 +86,9 @@ impl Processor for Bulk {
         let (ids, slots) = (ids.collect::<Vec<_>>(), Semaphore::new(10));
         // The batch ends before its waiters do, so they get the items that were loaded
         // until then.
-        Ok(Deadline::within(LIMIT / 10 * 9).scope(self.load(&token, &ids, &slots)).await)
+        Ok(Deadline::within(LIMIT / 10 * 9)
+            .scope(self.load(&token, &ids, &slots))
+            .await)
     }
 }
 
@@ -103,7 +100,9 @@ impl Bulk {
         slots: &'a Semaphore,
     ) -> BoxFuture<'a, Vec<Lookup>> {
         let call = move || async move {
-            let names = AssertUnwindSafe(self.api.names(token, ids)).catch_unwind().await;
+            let names = AssertUnwindSafe(self.api.names(token, ids))
+                .catch_unwind()
+                .await;
             names.unwrap_or(Err(ApiError::BadItem))
         };
         Box::pin(async move {
@@ -112,10 +111,7 @@ impl Bulk {
             drop(slot);
             match result {
                 Ok(names) => ids.iter().map(|id| Ok(names.get(id).cloned())).collect(),
-                Err(error)
-                    if ids.len() > 1
-                        && matches!(error.inner(), Some(ApiError::BadItem)) =>
-                {
+                Err(error) if ids.len() > 1 && matches!(error.inner(), Some(ApiError::BadItem)) => {
                     let halves = ids.chunks(ids.len().div_ceil(2));
                     join_all(halves.map(|half| self.load(token, half, slots)))
                         .await
@@ -126,17 +122,3 @@ impl Bulk {
         })
     }
 }
-```
-
-| Case | Result |
-|---|---|
-| several users | each token has its own batches; nothing is cached |
-| a cancelled caller | a batch that has started continues; a lookup that is still queued is not sent |
-| an id that does not exist | `None` |
-| a bad item or a panic | the batch is bisected until that item fails alone. For 100 items that takes up to 15 requests, or 199 if all items are bad. Bisection stops after 1.8 s, and only the items that are not loaded by then fail. A lookup that was queued for over 0.2 s can time out earlier |
-| any other error | the whole batch fails, after its retries. All users share one retry budget, so report a bad item as `BadItem` |
-| overload | lookups are rejected above 2,000 queued for one token, 10,000 waiting in total, or 1,000 bulk requests at once. Each token needs its own request, so over 1,000 users at once can reach the last limit |
-| a caller's deadline | ends only that caller's wait, and is not propagated to the service |
-| a caller's trace context | is not propagated; the batch's `tracing` span links to each caller's span |
-
-Dropping the last `Names` stops the batcher. `cargo test -p mainstay-recipes` tests this code on a paused clock.

@@ -1,0 +1,106 @@
+// A shop on axum and deadpool-postgres.
+// Before you copy it, read "A database with deadpool-postgres" in README.md of this folder.
+
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use axum::{BoxError, Router, http::StatusCode, routing::post};
+use deadpool_postgres::tokio_postgres::{self, Config, NoTls, error::SqlState};
+use deadpool_postgres::{Manager, ManagerConfig, Pool, PoolError, RecyclingMethod, Runtime};
+use mainstay::http::DrainBodyLayer;
+use mainstay::stack::{CallError, FunctionStack, Stack};
+use std::{env, time::Duration};
+
+const WAIT: Duration = Duration::from_secs(10); // for a connection
+const TRANSACTION: Duration = Duration::from_secs(5); // two statements of 2 s, and a margin
+
+fn connect(url: &str) -> Result<(Pool, FunctionStack), BoxError> {
+    let mut server: Config = url.parse()?;
+    // The second limit frees the locks of a silent connection.
+    let limits = "-c statement_timeout=2s -c idle_in_transaction_session_timeout=5s";
+    let url_options = server.get_options().unwrap_or_default();
+    server.options(format!("{url_options} {limits}"));
+    let config = ManagerConfig {
+        recycling_method: RecyclingMethod::Verified,
+    };
+    let pool = Pool::builder(Manager::from_config(server, NoTls, config))
+        .max_size(10)
+        .wait_timeout(Some(WAIT))
+        .recycle_timeout(Some(Duration::from_millis(500)))
+        .runtime(Runtime::Tokio1);
+    let db = Stack::plain_client("db").timeout(WAIT + TRANSACTION);
+    Ok((pool.build()?, db.build()?.into()))
+}
+
+fn has_code(error: &PoolError, code: &str) -> bool {
+    let PoolError::Backend(error) = error else {
+        return false;
+    };
+    error.code().map(SqlState::code) == Some(code)
+}
+
+// Nothing was written: no connection was free, or a conflict or a deadlock was rolled back.
+fn is_busy(error: &PoolError) -> bool {
+    let is_conflict = has_code(error, "40001") || has_code(error, "40P01");
+    matches!(error, PoolError::Timeout(_)) || is_conflict
+}
+
+fn respond(error: CallError<PoolError>) -> Response {
+    let status = match error.inner() {
+        Some(inner) if has_code(inner, "23505") => StatusCode::CONFLICT,
+        Some(inner) if has_code(inner, "57014") || is_busy(inner) => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
+        _ => return error.into_response(),
+    };
+    status.into_response()
+}
+
+async fn sell(pool: &Pool, id: i64, item: &str) -> Result<Option<i32>, PoolError> {
+    let mut client = pool.get().await?;
+    let transaction = client.transaction().await?;
+    transaction
+        .execute("INSERT INTO orders VALUES ($1, $2)", &[&id, &item])
+        .await?;
+    let take = "UPDATE stock SET count = count - 1
+        WHERE item = $1 AND count > 0 RETURNING count";
+    let Some(row) = transaction.query_opt(take, &[&item]).await? else {
+        return Ok(None); // dropping the transaction rolls it back
+    };
+    transaction.commit().await?;
+    Ok(Some(row.get(0)))
+}
+
+async fn order(
+    State((pool, db)): State<(Pool, FunctionStack)>,
+    Path(id): Path<i64>,
+    item: String,
+) -> Response {
+    match db.run_if(is_busy, || sell(&pool, id, &item)).await {
+        Ok(Some(left)) => format!("{left} left").into_response(),
+        Ok(None) => StatusCode::NOT_FOUND.into_response(),
+        Err(error) => respond(error),
+    }
+}
+
+async fn migrate(url: &str) -> Result<(), tokio_postgres::Error> {
+    let schema = "
+        CREATE TABLE IF NOT EXISTS stock (item text PRIMARY KEY, count int NOT NULL);
+        CREATE TABLE IF NOT EXISTS orders (id bigint PRIMARY KEY, item text NOT NULL);
+        INSERT INTO stock VALUES ('tea', 100) ON CONFLICT DO NOTHING";
+    // This connection does not have the pool's limits.
+    let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
+    tokio::spawn(connection);
+    client.batch_execute(schema).await
+}
+
+#[tokio::main]
+async fn main() -> Result<(), BoxError> {
+    let url = env::var("DATABASE_URL")?;
+    migrate(&url).await?;
+    let app = Router::new()
+        .route("/orders/{id}", post(order))
+        .with_state(connect(&url)?)
+        .layer(DrainBodyLayer::new());
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:3000").await?;
+    Ok(axum::serve(listener, app).await?)
+}
