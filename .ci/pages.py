@@ -42,10 +42,14 @@ SECTIONS = [
     f"{FIRST_STEPS}#A leader lock",
     "docs/any-service.md#A function with a key",
     "docs/databases.md#With sqlx",
-    "docs/databases.md#With deadpool-postgres",
     "docs/testing.md#A leader lock",
     "docs/tracing.md#With tonic",
 ]
+# The heading above each program's Cargo lines in the README of the recipes, and cargo's verb.
+RECIPES = {
+    "examples/recipes/deadpool.rs": ("A database with deadpool-postgres", "build"),
+    "examples/recipes/ledger.rs": ("A ledger with six layers", "run"),
+}
 TOKIO_FEATURE = re.compile(r"tokio's\s+feature\s+`([\w-]+)`")
 BLOCK = re.compile(r"^```(\S*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 FEATURES = set(tomllib.loads((ROOT / "Cargo.toml").read_text(encoding="utf-8"))["features"])
@@ -127,6 +131,10 @@ def program_of(page: str) -> Program:
     if heading:
         text = text[text.index(f"# {heading}\n") :]
         name += "-" + heading.lower().replace(" ", "-")
+    if page in RECIPES:
+        heading, verb = RECIPES[page]
+        notes = (ROOT / "examples/recipes/README.md").read_text(encoding="utf-8")
+        return Program(f"recipe-{name}", notes[notes.index(f"# {heading}\n") :], text, verb)
     if page in EXAMPLES:
         return Program(f"example-{name}", text.partition("```")[0].replace("//!", ""), text)
     block = next(block for block in BLOCK.finditer(text) if block[1].startswith("rust"))
@@ -238,7 +246,7 @@ def main() -> None:
     if len(sys.argv) < 2:
         sys.exit(__doc__)
     packages: dict[str, Path] = {}
-    pages = sys.argv[2:] or ["handler", *PAGES, *SECTIONS, *EXAMPLES, "keys"]
+    pages = sys.argv[2:] or ["handler", *PAGES, *SECTIONS, *EXAMPLES, *RECIPES, "keys"]
     failed = [page for page in pages if not passes(page, Path(sys.argv[1]), packages)]
     if failed:
         sys.exit(f"the Cargo lines of these pages are not enough: {', '.join(failed)}")

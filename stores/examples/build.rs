@@ -1,24 +1,27 @@
-//! Copies the programs of `docs/databases.md` and `docs/scheduled-jobs.md` into files that the
-//! tests include.
+//! Copies the programs of `docs/databases.md`, `examples/recipes/deadpool.rs` and
+//! `docs/scheduled-jobs.md` into files that the tests include.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 const PAGE: &str = "../../docs/databases.md";
+const RECIPE: &str = "../../examples/recipes/deadpool.rs";
 const JOBS_PAGE: &str = "../../docs/scheduled-jobs.md";
 const WAIT: &str = "const WAIT: Duration = Duration::from_secs(10);";
 const SHORT_WAIT: &str = "const WAIT: Duration = Duration::from_secs(2);";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={PAGE}");
+    println!("cargo::rerun-if-changed={RECIPE}");
     let folder = PathBuf::from(env::var("OUT_DIR")?);
     let page = fs::read_to_string(PAGE)?;
-    for driver in ["sqlx", "deadpool-postgres"] {
-        let program = first_program(&page, &format!("\n## With {driver}\n"));
-        let program = program.ok_or(format!("{PAGE} has no program for {driver}"))?;
+    let sqlx = first_program(&page, "\n## With sqlx\n");
+    let sqlx = sqlx.ok_or(format!("{PAGE} has no program for sqlx"))?;
+    let deadpool = fs::read_to_string(RECIPE)?;
+    for (driver, program) in [("sqlx", sqlx), ("deadpool-postgres", deadpool.as_str())] {
         if !program.contains(WAIT) {
-            return Err(format!("{PAGE} no longer contains {WAIT}").into());
+            return Err(format!("the program for {driver} no longer contains {WAIT}").into());
         }
         fs::write(folder.join(format!("{driver}.rs")), program)?;
         let changed = program.replace(WAIT, SHORT_WAIT);

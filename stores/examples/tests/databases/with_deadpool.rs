@@ -1,4 +1,4 @@
-//! The page's program for deadpool-postgres, and the same shop in the other set-ups.
+//! The recipe for deadpool-postgres, and the same shop in the other set-ups.
 
 use crate::shop::{Setup, retried_timeout, without_stack};
 
