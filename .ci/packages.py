@@ -29,7 +29,7 @@ URL = "https://example.com/owner/mainstay"
 PAGES = ["README.md", "docs/first-steps.md"]
 # Each of these sections adds its first program.
 SECTIONS = [
-    ("docs/any-service.md", "A function with a key"),
+    ("docs/idempotency.md", "A function with a key"),
     ("docs/servers.md", "All six layers"),
     ("docs/testing.md", "A leader lock"),
 ]

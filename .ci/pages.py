@@ -28,7 +28,7 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
-MAIN = "any-service breaker bulkhead clients coordination grpc idempotency retry servers status testing timeout tracing"
+MAIN = "breaker bulkhead clients coordination grpc idempotency layers retry servers status testing timeout tracing"
 PAGES = ["README.md", *(f"docs/{name}.md" for name in MAIN.split())]
 SHORT = "timeout retry breaker bulkhead idempotency trace six_layers quorum"
 EXAMPLES = [f"examples/{name}.rs" for name in SHORT.split()]
@@ -40,7 +40,7 @@ SECTIONS = [
     f"{FIRST_STEPS}#An async function",
     f"{FIRST_STEPS}#Trace context",
     f"{FIRST_STEPS}#A leader lock",
-    "docs/any-service.md#A function with a key",
+    "docs/idempotency.md#A function with a key",
     "docs/databases.md#With sqlx",
     "docs/testing.md#A leader lock",
     "docs/tracing.md#With tonic",

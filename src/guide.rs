@@ -151,56 +151,6 @@
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[breaker.md]: crate::guide::breaker",
-    doc = "[bulkhead.md]: crate::guide::bulkhead",
-    doc = "[clients.md]: crate::guide::clients",
-    doc = "[consumers.md]: crate::guide::consumers",
-    doc = "[databases.md]: crate::guide::databases",
-    doc = "[errors.md]: crate::guide::errors",
-    doc = "[errors.md#a-stack-inside-another-stack]: crate::guide::errors#a-stack-inside-another-stack",
-    doc = "[examples/consumer/README.md]: crate::guide::elsewhere#examples-consumer-readme-md",
-    doc = "[examples/consumer/src/ledger.rs]: crate::guide::elsewhere#examples-consumer-src-ledger-rs",
-    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
-    doc = "[idempotency.md]: crate::guide::idempotency",
-    doc = "[idempotency.md#when-to-use-it]: crate::guide::idempotency#when-to-use-it",
-    cfg_attr(
-        not(feature = "breaker"),
-        doc = "[mainstay::breaker::BreakerLayer::failure_if]: crate::guide::features"
-    ),
-    doc = "[mainstay::breaker::BreakerLayer::failure_if]: crate::breaker::BreakerLayer::failure_if",
-    doc = "[mainstay::context::Carrier]: crate::context::Carrier",
-    cfg_attr(
-        not(feature = "idempotency"),
-        doc = "[mainstay::idempotency::RecordValue]: crate::guide::features"
-    ),
-    cfg_attr(
-        not(feature = "idempotency-serde"),
-        doc = "[mainstay::idempotency::RecordValue]: crate::guide::features"
-    ),
-    doc = "[mainstay::idempotency::RecordValue]: crate::idempotency::RecordValue",
-    cfg_attr(
-        not(feature = "idempotency"),
-        doc = "[mainstay::idempotency::RunOnce]: crate::guide::features"
-    ),
-    cfg_attr(
-        not(feature = "idempotency-serde"),
-        doc = "[mainstay::idempotency::RunOnce]: crate::guide::features"
-    ),
-    doc = "[mainstay::idempotency::RunOnce]: crate::idempotency::RunOnce",
-    doc = "[retry.md]: crate::guide::retry",
-    doc = "[retry.md#retry-a-write]: crate::guide::retry#retry-a-write",
-    doc = "[servers.md#all-six-layers]: crate::guide::servers#all-six-layers",
-    doc = "[status.md#shutdown]: crate::guide::status#shutdown",
-    doc = "[timeout.md]: crate::guide::timeout",
-    doc = "[tracing.md]: crate::guide::tracing",
-    doc = ""
-)]
-#[cfg_attr(doc, doc = include_str!("../docs/any-service.md"))]
-pub mod any_service {}
-
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
     doc = "[clients.md]: crate::guide::clients",
     cfg_attr(
         not(feature = "balance"),

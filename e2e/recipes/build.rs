@@ -8,9 +8,8 @@ const PAGES: [(&str, &str); 1] = [("merging.rs", "../../crates/replication/docs/
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 15] = [
+const PAGES_BY_SECTION: [(&str, &str); 14] = [
     ("", "../../docs/recipes.md"),
-    ("any-service-", "../../docs/any-service.md"),
     ("batch-mode-", "../../docs/batch-mode.md"),
     ("clients-", "../../docs/clients.md"),
     ("first-steps-", "../../docs/first-steps.md"),

@@ -91,7 +91,7 @@ mod messages {
 
     include!(concat!(
         env!("OUT_DIR"),
-        "/any-service-a-function-with-a-key.rs"
+        "/idempotency-a-function-with-a-key.rs"
     ));
 }
 
