@@ -23,13 +23,16 @@ mod token {
 mod no_retry {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/no-retry-for-one-request.rs"));
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/clients-no-retry-for-one-request.rs"
+    ));
 }
 
 mod classifier {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/a-custom-classifier.rs"));
+    include!(concat!(env!("OUT_DIR"), "/clients-a-custom-classifier.rs"));
 }
 
 mod wait {
