@@ -17,7 +17,7 @@ mod choices {
 
     include!(concat!(
         env!("OUT_DIR"),
-        "/migrating-choose-what-happens-in-an-outage.rs"
+        "/outages-choose-what-happens-in-an-outage.rs"
     ));
 }
 

@@ -1,4 +1,4 @@
-//! Measures the tables at the top of the page. `--nocapture` shows them.
+//! Measures the tables of `docs/outages.md`. `--nocapture` shows them.
 
 use reqwest_middleware::ClientWithMiddleware;
 use tokio::task::JoinSet;
