@@ -28,7 +28,10 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
-MAIN = "breaker bulkhead clients coordination grpc idempotency layers retry servers status testing timeout tracing"
+MAIN = (
+    "breaker bulkhead clients coordination functions grpc idempotency layers retry servers status testing timeout "
+    "tracing"
+)
 PAGES = ["README.md", *(f"docs/{name}.md" for name in MAIN.split())]
 SHORT = "timeout retry breaker bulkhead idempotency trace six_layers quorum"
 EXAMPLES = [f"examples/{name}.rs" for name in SHORT.split()]

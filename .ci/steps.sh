@@ -485,7 +485,7 @@ step_fuzz() {
     done
 }
 
-# The recipes of docs/sdks.md, with the real SDKs.
+# The recipes of docs/functions.md, with the real SDKs.
 step_sdks() {
     check_package sdks
 }

@@ -854,6 +854,9 @@ pub mod first_steps {}
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/frameworks.md"))]
 pub mod frameworks {}
 
+#[cfg_attr(doc, doc = include_str!("../docs/functions.md"))]
+pub mod functions {}
+
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
@@ -1163,26 +1166,6 @@ pub mod migrating {}
 #[cfg_attr(doc, doc = include_str!("../docs/operations.md"))]
 pub mod operations {}
 
-// `e2e/recipes` runs the code of this page.
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[batching.md]: crate::guide::batching",
-    doc = "[caching.md]: crate::guide::caching",
-    doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
-    doc = "[limits.md]: crate::guide::limits",
-    doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
-    doc = "[migrating.md#choose-what-happens-in-an-outage]: crate::guide::migrating#choose-what-happens-in-an-outage",
-    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
-    doc = "[scatter.md]: crate::guide::scatter",
-    doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
-    doc = "[servers.md#overload]: crate::guide::servers#overload",
-    doc = "[timeout.md]: crate::guide::timeout",
-    doc = ""
-)]
-#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/recipes.md"))]
-pub mod recipes {}
-
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
@@ -1296,17 +1279,6 @@ pub mod retry_storm {}
 )]
 #[cfg_attr(doc, doc = include_str!("../docs/scheduled-jobs.md"))]
 pub mod scheduled_jobs {}
-
-// The package `e2e/sdks` runs the code of this page.
-#[cfg_attr(
-    all(doc, not(doctest)),
-    doc = "",
-    doc = "[clients.md]: crate::guide::clients",
-    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
-    doc = ""
-)]
-#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/sdks.md"))]
-pub mod sdks {}
 
 #[cfg_attr(
     all(doc, not(doctest)),

@@ -8,13 +8,14 @@ const PAGES: [(&str, &str); 1] = [("merging.rs", "../../crates/replication/docs/
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 14] = [
-    ("", "../../docs/recipes.md"),
+const PAGES_BY_SECTION: [(&str, &str); 15] = [
     ("batch-mode-", "../../docs/batch-mode.md"),
     ("clients-", "../../docs/clients.md"),
     ("first-steps-", "../../docs/first-steps.md"),
+    ("functions-", "../../docs/functions.md"),
     ("grpc-", "../../docs/grpc.md"),
     ("idempotency-", "../../docs/idempotency.md"),
+    ("limits-", "../../docs/limits.md"),
     ("migrating-", "../../docs/migrating.md"),
     ("readme-", "../../README.md"),
     ("retry-", "../../docs/retry.md"),

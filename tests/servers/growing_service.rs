@@ -178,7 +178,7 @@ async fn one_shutdown_ends_the_server_and_the_leader() {
     assert!(has_ended.try_recv().is_ok());
 }
 
-// Line of docs/recipes.md: For that, add the route after
+// Line of docs/servers.md: For that, add the route after
 #[tokio::test(start_paused = true)]
 async fn longer_timeout_works_only_outside_the_stack() {
     let timeout = TimeoutLayer::http("export", 120 * SECOND).unwrap();

@@ -5,7 +5,7 @@ use std::time::Duration;
 mod plans {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/limits-by-plan.rs"));
+    include!(concat!(env!("OUT_DIR"), "/limits-limits-by-plan.rs"));
 }
 
 mod route_timeout {
@@ -38,7 +38,10 @@ mod classifier {
 mod wait {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/a-wait-from-an-error.rs"));
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/functions-a-wait-from-an-error.rs"
+    ));
 }
 
 mod no_proxy {

@@ -1,4 +1,4 @@
-//! Runs each recipe of `docs/sdks.md` beside the SDK's default settings.
+//! Runs each recipe of `docs/functions.md` beside the SDK's default settings.
 
 mod clients;
 mod load;
@@ -212,7 +212,7 @@ fn sqs_limits_its_retries_in_an_outage() {
 
 #[test]
 fn page_shows_each_recipe_as_it_is_compiled() {
-    let page = std::fs::read_to_string("../../docs/sdks.md").unwrap();
+    let page = std::fs::read_to_string("../../docs/functions.md").unwrap();
     let blocks = page.split("```rust,ignore\n").skip(1);
     let shown: Vec<_> = blocks
         .map(|block| block.split("```").next().unwrap())

@@ -38,11 +38,9 @@ async fn each_customer_gets_the_limit_of_the_plan() {
 
 #[tokio::test(start_paused = true)]
 async fn settings_of_the_page_change_one_plan() {
-    let page = include_str!(concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/recipes.md"
-    ));
-    let (_, rest) = page.split_once("```toml").unwrap();
+    let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/limits.md"));
+    let (_, section) = page.split_once("# Limits by plan").unwrap();
+    let (_, rest) = section.split_once("```toml").unwrap();
     let (settings, _) = rest.split_once("```").unwrap();
     let registry = Registry::new();
     let app = app(&registry);
