@@ -28,7 +28,10 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
-MAIN = "any-service breaker bulkhead clients coordination grpc idempotency retry servers status testing timeout tracing"
+MAIN = (
+    "breaker bulkhead clients coordination functions grpc idempotency layers retry servers status testing timeout "
+    "tracing"
+)
 PAGES = ["README.md", *(f"docs/{name}.md" for name in MAIN.split())]
 SHORT = "timeout retry breaker bulkhead idempotency trace six_layers quorum"
 EXAMPLES = [f"examples/{name}.rs" for name in SHORT.split()]
@@ -42,12 +45,16 @@ SECTIONS = [
     f"{FIRST_STEPS}#An async function",
     f"{FIRST_STEPS}#Trace context",
     f"{FIRST_STEPS}#A leader lock",
-    "docs/any-service.md#A function with a key",
+    "docs/idempotency.md#A function with a key",
     "docs/databases.md#With sqlx",
-    "docs/databases.md#With deadpool-postgres",
     "docs/testing.md#A leader lock",
     "docs/tracing.md#With tonic",
 ]
+# The heading above each program's Cargo lines in the README of the recipes, and cargo's verb.
+RECIPES = {
+    "examples/recipes/deadpool.rs": ("A database with deadpool-postgres", "build"),
+    "examples/recipes/ledger.rs": ("A ledger with six layers", "run"),
+}
 TOKIO_FEATURE = re.compile(r"tokio's\s+feature\s+`([\w-]+)`")
 BLOCK = re.compile(r"^```(\S*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 FEATURES = set(tomllib.loads((ROOT / "Cargo.toml").read_text(encoding="utf-8"))["features"])
@@ -129,6 +136,10 @@ def program_of(page: str) -> Program:
     if heading:
         text = text[text.index(f"# {heading}\n") :]
         name += "-" + heading.lower().replace(" ", "-")
+    if page in RECIPES:
+        heading, verb = RECIPES[page]
+        notes = (ROOT / "examples/recipes/README.md").read_text(encoding="utf-8")
+        return Program(f"recipe-{name}", notes[notes.index(f"# {heading}\n") :], text, verb)
     if page in EXAMPLES:
         return Program(f"example-{name}", text.partition("```")[0].replace("//!", ""), text)
     block = next(block for block in BLOCK.finditer(text) if block[1].startswith("rust"))
@@ -238,7 +249,7 @@ def main() -> None:
     if len(sys.argv) < 2:
         sys.exit(__doc__)
     packages: dict[str, Path] = {}
-    pages = sys.argv[2:] or ["handler", *PAGES, *SECTIONS, *EXAMPLES, "keys"]
+    pages = sys.argv[2:] or ["handler", *PAGES, *SECTIONS, *EXAMPLES, *RECIPES, "keys"]
     failed = [page for page in pages if not passes(page, Path(sys.argv[1]), packages)]
     if failed:
         sys.exit(f"the Cargo lines of these pages are not enough: {', '.join(failed)}")

@@ -5,16 +5,9 @@
 #![cfg_attr(doc, doc = include_str!("../docs/README.md"))]
 #![cfg_attr(not(doc), allow(missing_docs, reason = "only rustdoc reads the pages"))]
 
-#[cfg_attr(doc, doc = include_str!("../docs/any-service.md"))]
-pub mod any_service {}
-
 #[cfg(doctest)]
 #[doc = include_str!("../docs/balancing.md")]
 mod balancing {}
-
-// `e2e/recipes` runs the code of this page.
-#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/batching.md"))]
-pub mod batching {}
 
 #[cfg_attr(doc, doc = include_str!("../docs/benchmarks.md"))]
 pub mod benchmarks {}
@@ -65,6 +58,9 @@ pub mod first_steps {}
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/frameworks.md"))]
 pub mod frameworks {}
 
+#[cfg_attr(doc, doc = include_str!("../docs/functions.md"))]
+pub mod functions {}
+
 #[cfg_attr(doc, doc = include_str!("../docs/grpc.md"))]
 pub mod grpc {}
 
@@ -90,24 +86,12 @@ pub mod migrating {}
 #[cfg_attr(doc, doc = include_str!("../docs/monitoring.md"))]
 pub mod monitoring {}
 
-// `e2e/recipes` runs the code of this page.
-#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/recipes.md"))]
-pub mod recipes {}
-
 #[cfg(doctest)]
 #[doc = include_str!("../docs/retry.md")]
 mod retry {}
 
-// `e2e/recipes` runs the code of this page.
-#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/scatter.md"))]
-pub mod scatter {}
-
 #[cfg_attr(doc, doc = include_str!("../docs/scheduled-jobs.md"))]
 pub mod scheduled_jobs {}
-
-// The package `e2e/sdks` runs the code of this page.
-#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/sdks.md"))]
-pub mod sdks {}
 
 #[cfg_attr(doc, doc = include_str!("../SECURITY.md"))]
 pub mod security {}

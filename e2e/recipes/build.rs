@@ -4,23 +4,19 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::{env, fs};
 
-const PAGES: [(&str, &str); 3] = [
-    ("batching.rs", "../../docs/batching.md"),
-    ("scatter.rs", "../../docs/scatter.md"),
-    ("merging.rs", "../../crates/replication/docs/merging.md"),
-];
+const PAGES: [(&str, &str); 1] = [("merging.rs", "../../crates/replication/docs/merging.md")];
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.
 const PAGES_BY_SECTION: [(&str, &str); 17] = [
-    ("", "../../docs/recipes.md"),
-    ("any-service-", "../../docs/any-service.md"),
     ("outages-", "../../docs/outages.md"),
     ("clients-", "../../docs/clients.md"),
     ("errors-", "../../docs/errors.md"),
     ("first-steps-", "../../docs/first-steps.md"),
+    ("functions-", "../../docs/functions.md"),
     ("grpc-", "../../docs/grpc.md"),
     ("idempotency-", "../../docs/idempotency.md"),
+    ("limits-", "../../docs/limits.md"),
     ("migrating-", "../../docs/migrating.md"),
     ("middleware-", "../../docs/middleware.md"),
     ("readme-", "../../README.md"),
