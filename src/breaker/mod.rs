@@ -4,8 +4,6 @@
 #![cfg_attr(
     all(doc, not(doctest)),
     doc = "",
-    doc = "[any-service.md#retry-only-some-errors]: crate::guide::any_service#retry-only-some-errors",
-    doc = "[any-service.md#which-errors-count]: crate::guide::any_service#which-errors-count",
     cfg_attr(
         not(feature = "balance"),
         doc = "[balancing.md]: crate::guide::features"
@@ -21,6 +19,8 @@
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
     doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
+    doc = "[layers.md#retry-only-some-errors]: crate::guide::layers#retry-only-some-errors",
+    doc = "[layers.md#which-errors-count]: crate::guide::layers#which-errors-count",
     cfg_attr(
         not(feature = "breaker"),
         doc = "[mainstay::breaker#callers-with-short-deadlines]: crate::guide::features"
@@ -92,9 +92,9 @@
     ),
     doc = "[mainstay::breaker::Rule#outages]: crate::breaker::Rule#outages",
     doc = "[migrating.md#circuit-breakers]: crate::guide::migrating#circuit-breakers",
-    doc = "[operations.md#logs]: crate::guide::operations#logs",
-    doc = "[operations.md#settings-from-a-file]: crate::guide::operations#settings-from-a-file",
+    doc = "[monitoring.md#logs]: crate::guide::monitoring#logs",
     doc = "[outages.md#batch-mode]: crate::guide::outages#batch-mode",
+    doc = "[settings.md]: crate::guide::settings",
     doc = "[status.md#which-checks-are-essential]: crate::guide::status#which-checks-are-essential",
     doc = ""
 )]
