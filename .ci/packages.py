@@ -29,13 +29,15 @@ URL = "https://example.com/owner/mainstay"
 PAGES = ["README.md", "docs/first-steps.md"]
 # Each of these sections adds its first program.
 SECTIONS = [
-    ("docs/any-service.md", "A function with a key"),
+    ("docs/idempotency.md", "A function with a key"),
     ("docs/servers.md", "All six layers"),
     ("docs/testing.md", "A leader lock"),
 ]
 # The Rust blocks of these pages and sections, in their order.
 PROGRAMS = [
     "client",
+    "read",
+    "keys_app",
     "axum_route",
     "tonic_service",
     "quorum",
@@ -46,24 +48,24 @@ PROGRAMS = [
     "trace_id",
     "keys_server",
     "keys_client",
-    "careful_client",
     "leader",
     "messages",
     "six_layers",
     "lost_lock",
 ]
 # These need only the README's first Cargo lines.
-FIRST_PROGRAMS = ["client", "axum_route", "layers", "function", "server"]
+FIRST_PROGRAMS = ["client", "read", "axum_route", "layers", "function", "server"]
 OTHER_PROGRAMS = [name for name in PROGRAMS if name not in FIRST_PROGRAMS]
 # The bodies of `main` for the blocks that have none.
 MAINS = {
+    "keys_app": "let _ = app().unwrap();",
     "axum_route": "let _ = app().unwrap();",
     "tonic_service": 'let channel = Channel::from_static("http://127.0.0.1:0").connect_lazy(); '
     "let _ = (server().unwrap(), client(channel).unwrap());",
     "existing_app": "let _ = protect(Router::new(), CorsLayer::new()).unwrap();",
     "trace_id": "let _ = traced(Router::new()).unwrap();",
     "six_layers": 'let routes = Router::new().route("/", axum::routing::get("ok")); '
-    "let _ = six_layers(routes, &Registry::new()).unwrap();",
+    "let _ = six_layers(routes).unwrap();",
 }
 HEAD = '[workspace]\n\n[package]\nname = "user"\nedition = "2024"\n\n[profile.dev]\ndebug = false\n\n'
 
@@ -79,7 +81,7 @@ def manifest_of(folder: Path) -> dict[str, Any]:
 
 
 def prepare(clone: Path, version: str) -> None:
-    """Follows docs/releasing.md up to the tag."""
+    """Follows .ci/releasing.md up to the tag."""
     subprocess.run(["git", "clone", "--quiet", "--no-tags", ROOT, clone], check=True)
     subprocess.run([sys.executable, clone / ".ci/prepare_release.py", URL], check=True)
     settings = ["user.name=rehearsal", "user.email=rehearsal@example.com", "commit.gpgSign=false", "tag.gpgSign=false"]
@@ -134,8 +136,9 @@ def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> No
         (folder / f"src/bin/{name}.rs").write_text(code + main, encoding="utf-8")
     cargo(folder, "build", *(f"--bin={name}" for name in FIRST_PROGRAMS))
     assert output_of("layers") == "7 is in stock\n"
+    assert output_of("read") == "12 in stock\n"
     output_of("axum_route")
-    assert output_of("function").startswith("the service returned")
+    assert output_of("function") == "12 in stock\n"
     with subprocess.Popen([TARGET / "debug/server"]) as server:
         try:
             wait_for(port)
@@ -152,6 +155,7 @@ def run_with_features(folder: Path, text: str) -> None:
     cargo(folder, "add", "tower-http@0.7", "--features=cors,trace")
     cargo(folder, "add", "tracing-subscriber@0.3", "--features=env-filter")
     cargo(folder, "build", *(f"--bin={name}" for name in OTHER_PROGRAMS), *features)
+    output_of("keys_app")
     output_of("tonic_service")
     assert output_of("quorum") == "leading with the fencing token 1\n"
     output_of("existing_app")

@@ -1,47 +1,56 @@
-//! The recipes of `docs/recipes.md`, one module for each block of code.
+//! Recipes of the guide and of `examples/recipes`, one module for each.
 
 use std::time::Duration;
 
 mod plans {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/limits-by-plan.rs"));
+    include!(concat!(env!("OUT_DIR"), "/limits-limits-by-plan.rs"));
 }
 
 mod route_timeout {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/a-timeout-for-one-route.rs"));
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/servers-a-timeout-for-one-route.rs"
+    ));
 }
 
 mod token {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/a-new-token-after-a-401.rs"));
+    include!("../../../../examples/recipes/token.rs");
 }
 
 mod no_retry {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/no-retry-for-one-request.rs"));
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/clients-no-retry-for-one-request.rs"
+    ));
 }
 
 mod classifier {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/a-custom-classifier.rs"));
+    include!(concat!(env!("OUT_DIR"), "/clients-a-custom-classifier.rs"));
 }
 
 mod wait {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/a-wait-from-an-error.rs"));
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/functions-a-wait-from-an-error.rs"
+    ));
 }
 
 mod no_proxy {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/a-server-without-a-proxy.rs"));
+    include!("../../../../examples/recipes/no_proxy.rs");
 }
 
 mod older_reqwest {
@@ -49,7 +58,7 @@ mod older_reqwest {
 
     use reqwest_0_12 as reqwest;
 
-    include!(concat!(env!("OUT_DIR"), "/reqwest-0.12.rs"));
+    include!("../../../../examples/recipes/reqwest_0_12.rs");
 }
 
 /// Returns the URL of the server.
