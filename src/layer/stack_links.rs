@@ -2,7 +2,6 @@
 
 use std::fmt::{self, Debug};
 use std::ops::Deref;
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -39,11 +38,11 @@ pub(crate) trait TotalTime: Debug + Send + Sync {
 
 /// A link to the deadline of one stack. It does nothing in a layer without a stack.
 #[derive(Debug, Default)]
-pub(crate) struct StackDeadline(OnceLock<AssertUnwindSafe<Arc<dyn TotalTime>>>);
+pub(crate) struct StackDeadline(OnceLock<Arc<dyn TotalTime>>);
 
 impl StackDeadline {
     pub(crate) fn link(&self, total: Arc<dyn TotalTime>) {
-        self.0.get_or_init(|| AssertUnwindSafe(total));
+        self.0.get_or_init(|| total);
     }
 
     #[inline]
