@@ -1,7 +1,7 @@
 //! Tests the compiler errors for stacks that are built incorrectly.
 //!
-//! Each wrong program is one function of a file in `tests/compile_fail/programs`. Two generated files stand
-//! beside that file:
+//! Each wrong program is one function of a file in `tests/compile_fail/programs`. Two generated
+//! files stand beside that file:
 //!
 //! - `.hints` lists the functions that must fail, and the hints of `src/` that each must show. It
 //!   is checked on every compiler.

@@ -46,7 +46,7 @@ fn durations_are_text_in_a_file() {
     let file = serde_json::to_value(&client).unwrap();
     assert_eq!(
         file,
-        json!({ "margin": "5ms", "max": "1m 30s", "min": "1ms" })
+        json!({ "margin": "5ms", "max": "1m 30s", "min": "1ms", "enabled": true })
     );
 }
 

@@ -1,4 +1,5 @@
-//! `grpc::server`, `grpc::channel`, and the other cures of `tests/compile_fail/programs/tonic_guesses.rs`.
+//! `grpc::server`, `grpc::channel`, and the other cures of
+//! `tests/compile_fail/programs/tonic_guesses.rs`.
 
 use std::future::pending;
 use std::num::NonZeroU32;

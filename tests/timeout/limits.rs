@@ -131,7 +131,7 @@ fn limit_trait_accepts_custom_type() {
 fn limit_is_text_and_the_old_form_is_read() {
     let config = TimeoutConfig::from(90 * SECOND);
     let text = serde_json::to_string(&config).unwrap();
-    assert_eq!(text, r#"{"limit":"1m 30s"}"#);
+    assert_eq!(text, r#"{"limit":"1m 30s","enabled":true}"#);
     for text in [text.as_str(), r#"{ "limit": { "secs": 90, "nanos": 0 } }"#] {
         assert_eq!(serde_json::from_str::<TimeoutConfig>(text).unwrap(), config);
     }

@@ -256,7 +256,7 @@ fn missing_settings_in_a_file_have_defaults() {
 
 #[test]
 fn durations_in_a_file_have_units() {
-    let file = r#"{"first":"1m 30s","idle":"250ms","total":"never"}"#;
+    let file = r#"{"first":"1m 30s","idle":"250ms","total":"never","enabled":true}"#;
     let settings: BodyTimeoutConfig = serde_json::from_str(file).unwrap();
     assert_eq!(settings, config(90 * SECOND, SECOND / 4, NEVER));
     assert_eq!(serde_json::to_string(&settings).unwrap(), file);
