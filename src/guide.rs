@@ -1024,7 +1024,6 @@ pub mod layers {}
     doc = "[mainstay::throttle]: crate::throttle",
     doc = "[measurements/figures.md#limits-and-hedges]: crate::guide::elsewhere#docs-measurements-figures-md",
     doc = "[middleware.md#the-order]: crate::guide::middleware#the-order",
-    doc = "[monitoring.md]: crate::guide::monitoring",
     doc = "[servers.md]: crate::guide::servers",
     doc = "[servers.md#behind-a-proxy]: crate::guide::servers#behind-a-proxy",
     doc = "[servers.md#single-layers]: crate::guide::servers#single-layers",
@@ -1511,14 +1510,14 @@ pub mod status {}
     doc = "[mainstay::chaos]: crate::chaos",
     cfg_attr(
         not(feature = "coordination"),
-        doc = "[mainstay::coordination#a-test-that-takes-the-majority-down]: crate::guide::features"
-    ),
-    doc = "[mainstay::coordination#a-test-that-takes-the-majority-down]: crate::coordination#a-test-that-takes-the-majority-down",
-    cfg_attr(
-        not(feature = "coordination"),
         doc = "[mainstay::coordination::LocalNode]: crate::guide::features"
     ),
     doc = "[mainstay::coordination::LocalNode]: crate::coordination::LocalNode",
+    cfg_attr(
+        not(feature = "coordination"),
+        doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::guide::features"
+    ),
+    doc = "[mainstay::coordination::QuorumLease#a-test-that-takes-the-majority-down]: crate::coordination::QuorumLease#a-test-that-takes-the-majority-down",
     doc = "[settings.md]: crate::guide::settings",
     doc = "[settings.md#wrong-names]: crate::guide::settings#wrong-names",
     doc = ""
@@ -1538,10 +1537,10 @@ mod timeout {}
     doc = "[errors.md#match-a-rejection]: crate::guide::errors#match-a-rejection",
     doc = "[examples/recipes/README.md#a-ledger-with-six-layers]: crate::guide::elsewhere#examples-recipes-readme-md",
     doc = "[examples/recipes/README.md#reqwest-012]: crate::guide::elsewhere#examples-recipes-readme-md",
-    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[frameworks.md]: crate::guide::frameworks",
     doc = "[frameworks.md#poem]: crate::guide::frameworks#poem",
+    doc = "[functions.md#a-read]: crate::guide::functions#a-read",
     doc = "[functions.md#an-sdk-without-retries]: crate::guide::functions#an-sdk-without-retries",
     doc = "[grpc.md#single-layers]: crate::guide::grpc#single-layers",
     doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",

@@ -17,7 +17,7 @@
     doc = "[clients.md#the-order]: crate::guide::clients#the-order",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
-    doc = "[first-steps.md#an-async-function]: crate::guide::first_steps#an-async-function",
+    doc = "[functions.md#a-read]: crate::guide::functions#a-read",
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
     doc = "[layers.md#retry-only-some-errors]: crate::guide::layers#retry-only-some-errors",
     doc = "[layers.md#which-errors-count]: crate::guide::layers#which-errors-count",
