@@ -585,6 +585,7 @@ pub mod degradation {}
 #[cfg_attr(
     all(doc, not(doctest)),
     doc = "",
+    doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
     doc = "[grpc.md#errors]: crate::guide::grpc#errors",
     cfg_attr(
@@ -605,6 +606,7 @@ pub mod degradation {}
         doc = "[mainstay::retry#causes]: crate::guide::features"
     ),
     doc = "[mainstay::retry#causes]: crate::retry#causes",
+    doc = "[mainstay::transport#classification]: crate::transport#classification",
     doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
     doc = "[monitoring.md#logs]: crate::guide::monitoring#logs",
     doc = "[outages.md#batch-mode]: crate::guide::outages#batch-mode",

@@ -14,6 +14,7 @@
         doc = "[bulkhead.md]: crate::guide::features"
     ),
     doc = "[bulkhead.md]: crate::bulkhead",
+    doc = "[clients.md#reqwest]: crate::guide::clients#reqwest",
     doc = "[clients.md#the-order]: crate::guide::clients#the-order",
     doc = "[databases.md]: crate::guide::databases",
     doc = "[degradation.md#a-fallback]: crate::guide::degradation#a-fallback",
