@@ -468,6 +468,8 @@ pub mod changelog {}
         doc = "[mainstay::stack::SendWith]: crate::guide::features"
     ),
     doc = "[mainstay::stack::SendWith]: crate::stack::SendWith",
+    doc = "[mainstay::transport#classification]: crate::transport#classification",
+    doc = "[mainstay::transport#settings-of-hypers-client]: crate::transport#settings-of-hypers-client",
     doc = "[migrating.md]: crate::guide::migrating",
     doc = "[migrating.md#a-hand-written-retry-loop]: crate::guide::migrating#a-hand-written-retry-loop",
     doc = "[migrating.md#reqwest-retry]: crate::guide::migrating#reqwest-retry",
@@ -821,6 +823,11 @@ pub mod frameworks {}
     doc = "[retry.md#choose-the-errors]: crate::retry#choose-the-errors",
     cfg_attr(
         not(feature = "retry"),
+        doc = "[retry.md#defaults]: crate::guide::features"
+    ),
+    doc = "[retry.md#defaults]: crate::retry#defaults",
+    cfg_attr(
+        not(feature = "retry"),
         doc = "[retry.md#retry-a-write]: crate::guide::features"
     ),
     doc = "[retry.md#retry-a-write]: crate::retry#retry-a-write",
@@ -1115,9 +1122,9 @@ pub mod middleware {}
     doc = "[limits.md#a-rate-limit-for-each-client]: crate::guide::limits#a-rate-limit-for-each-client",
     cfg_attr(
         not(feature = "breaker"),
-        doc = "[mainstay::breaker#idempotency-keys]: crate::guide::features"
+        doc = "[mainstay::breaker::BreakerConfig::textbook]: crate::guide::features"
     ),
-    doc = "[mainstay::breaker#idempotency-keys]: crate::breaker#idempotency-keys",
+    doc = "[mainstay::breaker::BreakerConfig::textbook]: crate::breaker::BreakerConfig::textbook",
     cfg_attr(
         not(feature = "bulkhead"),
         doc = "[mainstay::bulkhead#calls-of-one-key]: crate::guide::features"
