@@ -260,7 +260,6 @@ mod caching {}
     doc = "[examples/recipes/README.md#a-ledger-with-six-layers]: crate::guide::elsewhere#examples-recipes-readme-md",
     doc = "[examples/recipes/README.md#a-new-token-after-a-401]: crate::guide::elsewhere#examples-recipes-readme-md",
     doc = "[features.md#one-copy-of-metrics]: crate::guide::features#one-copy-of-metrics",
-    doc = "[first-steps.md#in-an-existing-app]: crate::guide::first_steps#in-an-existing-app",
     doc = "[first-steps.md#the-server]: crate::guide::first_steps#the-server",
     doc = "[first-steps.md#the-three-rules]: crate::guide::first_steps#the-three-rules",
     doc = "[functions.md#a-wait-from-an-error]: crate::guide::functions#a-wait-from-an-error",
@@ -281,11 +280,6 @@ mod caching {}
         doc = "[idempotency.md#a-reused-key]: crate::guide::features"
     ),
     doc = "[idempotency.md#a-reused-key]: crate::idempotency#a-reused-key",
-    cfg_attr(
-        not(feature = "idempotency"),
-        doc = "[idempotency.md#limits-of-idempotency-keys]: crate::guide::features"
-    ),
-    doc = "[idempotency.md#limits-of-idempotency-keys]: crate::idempotency#limits-of-idempotency-keys",
     cfg_attr(
         docsrs,
         doc = "[kubernetes/README.md]: https://docs.rs/mainstay-kubernetes/latest/mainstay_kubernetes/index.html"
@@ -325,6 +319,8 @@ mod caching {}
         doc = "[mainstay::switch]: crate::guide::features"
     ),
     doc = "[mainstay::switch]: crate::switch",
+    doc = "[middleware.md#inside-and-outside]: crate::guide::middleware#inside-and-outside",
+    doc = "[middleware.md#sessions-and-transactions]: crate::guide::middleware#sessions-and-transactions",
     doc = "[middleware.md#your-other-middleware]: crate::guide::middleware#your-other-middleware",
     doc = "[migrating.md]: crate::guide::migrating",
     doc = "[monitoring.md#from-a-symptom-to-its-cause]: crate::guide::monitoring#from-a-symptom-to-its-cause",
@@ -934,6 +930,7 @@ mod idempotency {}
     doc = "[functions.md]: crate::guide::functions",
     doc = "[functions.md#a-wait-from-an-error]: crate::guide::functions#a-wait-from-an-error",
     doc = "[grpc.md]: crate::guide::grpc",
+    doc = "[grpc.md#time-limits]: crate::guide::grpc#time-limits",
     cfg_attr(
         not(feature = "idempotency"),
         doc = "[idempotency.md]: crate::guide::features"

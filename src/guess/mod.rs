@@ -24,7 +24,6 @@
 //! | **the name of octocrab's body** | whether a clone is a whole request | the body's public name still matches | `e2e/sdks/tests` |
 //! | the names of tonic's `Channel` and of its error | whether a timeout ends the wait for readiness | only a deadline ends that wait | `type_names`, `tests/grpc/stalled_channel.rs` |
 //! | the name of tonic's `InterceptedService`, which is ready whenever its inner service is | the same, for a channel inside an interceptor | only a deadline ends that wait | `type_names`, `e2e/recipes/pages/stalled_channel` |
-//! | the names of the layers between a timeout and a channel | whether a recent timeout shortens that wait | the first wait lasts ten limits | `type_names`, `tests/grpc/stalled_channel.rs` |
 //! | the name of `Response` | a warning | the warning is missing | `type_names` |
 //! | **the name of `http`'s `Request`** | whether a retry or hedge layer from `new` repeats a request | it repeats each request | `type_names` |
 //! | the names of the clients' errors | a warning about a missing feature | the warning is missing | `client_errors` |

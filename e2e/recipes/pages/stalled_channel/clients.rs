@@ -133,7 +133,11 @@ pub(super) const OF_THE_GUIDE: &[(&str, Wrap)] = &[
     ("layers.md", |channel| {
         let own = MapRequestLayer::new(identity);
         Ok(Client::new(
-            stack().around_attempt(own).build()?.boxed(channel),
+            stack()
+                .around_attempt(own)
+                .deadline(4 * LIMIT)
+                .build()?
+                .boxed(channel),
         ))
     }),
     ("tracing.md, forwarded ids", |channel| {
