@@ -1449,15 +1449,6 @@ pub mod servers {}
         doc = "[mainstay::stack::Registry::load]: crate::guide::features"
     ),
     doc = "[mainstay::stack::Registry::load]: crate::stack::Registry::load",
-    cfg_attr(
-        not(feature = "stack"),
-        doc = "[mainstay::stack::Registry::load#a-layer-that-two-stacks-share]: crate::guide::features"
-    ),
-    cfg_attr(
-        not(feature = "stack-file"),
-        doc = "[mainstay::stack::Registry::load#a-layer-that-two-stacks-share]: crate::guide::features"
-    ),
-    doc = "[mainstay::stack::Registry::load#a-layer-that-two-stacks-share]: crate::stack::Registry::load#a-layer-that-two-stacks-share",
     doc = "[monitoring.md#logs]: crate::guide::monitoring#logs",
     doc = "[settings.toml]: crate::guide::layer_settings",
     doc = "[stacks.schema.json]: crate::guide::elsewhere#docs-stacks-schema-json",

@@ -37,7 +37,7 @@
 //!   nothing by itself.
 //! - A [`Cluster`] creates the machines. It checks them after every event, with a view of all nodes
 //!   at the same time.
-//! - [`search`] runs the cluster with many seeds.
+//! - `search` runs the cluster with many seeds.
 //! - A [`Failure`] contains the seed, all options, the last events, and the kinds of fault that
 //!   cause it.
 //!
@@ -155,7 +155,7 @@
 //! assert!(stats.torn_writes() > 100); // the fault did occur
 //! ```
 //!
-//! The simulator is single-threaded. [`run`] performs a single run; several threads can each
+//! The simulator is single-threaded. `run` performs a single run; several threads can each
 //! perform their own.
 
 mod clock;
