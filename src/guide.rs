@@ -847,6 +847,11 @@ pub mod functions {}
     doc = "[idempotency.md]: crate::idempotency",
     cfg_attr(
         not(feature = "idempotency"),
+        doc = "[idempotency.md#choose-a-store]: crate::guide::features"
+    ),
+    doc = "[idempotency.md#choose-a-store]: crate::idempotency#choose-a-store",
+    cfg_attr(
+        not(feature = "idempotency"),
         doc = "[idempotency.md#the-size-of-the-memory-store]: crate::guide::features"
     ),
     doc = "[idempotency.md#the-size-of-the-memory-store]: crate::idempotency#the-size-of-the-memory-store",
@@ -1285,6 +1290,11 @@ mod retry {}
         doc = "[idempotency.md#a-function-with-a-key]: crate::guide::features"
     ),
     doc = "[idempotency.md#a-function-with-a-key]: crate::idempotency#a-function-with-a-key",
+    cfg_attr(
+        not(feature = "shutdown"),
+        doc = "[mainstay::shutdown::Shutdown::leader]: crate::guide::features"
+    ),
+    doc = "[mainstay::shutdown::Shutdown::leader]: crate::shutdown::Shutdown::leader",
     cfg_attr(
         docsrs,
         doc = "[postgres/README.md#a-job-on-one-replica]: https://docs.rs/mainstay-postgres/latest/mainstay_postgres/index.html#a-job-on-one-replica"

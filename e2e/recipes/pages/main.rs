@@ -75,6 +75,15 @@ mod own_shutdown {
     include!(concat!(env!("OUT_DIR"), "/status-your-own-shutdown.rs"));
 }
 
+mod payment {
+    mod tests;
+
+    include!(concat!(
+        env!("OUT_DIR"),
+        "/idempotency-a-handler-that-calls-another-service.rs"
+    ));
+}
+
 #[expect(unused_variables, reason = "the page's steps are stand-ins")]
 mod saga {
     mod tests;

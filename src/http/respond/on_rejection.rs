@@ -39,9 +39,9 @@ use crate::error::Rejection;
 /// # }
 /// ```
 ///
-/// The response gets the body and the headers of the result, such as its `Content-Type`. **It keeps
-/// its status and `Retry-After`, even if the result has its own.** It also keeps its other headers
-/// and its extensions. To change a status, use
+/// The response gets the body and the headers of the result, such as its `Content-Type`. It keeps
+/// its status, and its `Retry-After` if it has one, even if the result has its own. It also keeps
+/// its other headers and its extensions. To change a status, use
 /// [`RespondLayer::status`](super::RespondLayer::status).
 ///
 /// The `Display` text of a rejection names your layers, so do not send it to untrusted callers.
