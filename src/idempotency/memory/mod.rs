@@ -2,6 +2,7 @@
 
 mod capacity;
 mod config;
+mod hash;
 mod index;
 mod listener;
 #[cfg(all(test, mainstay_loom))]

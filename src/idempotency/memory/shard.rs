@@ -5,7 +5,6 @@ use std::collections::hash_map;
 use std::sync::Arc;
 use std::time::Duration;
 
-use foldhash::fast::FixedState;
 use tokio::sync::Notify;
 
 use crate::idempotency::policy::{Entry, Footprint};
@@ -13,6 +12,7 @@ use crate::idempotency::{Claim, Claimed, Fenced, StoreKey, Stored};
 use crate::time::Instant;
 
 use super::capacity::{Operation, Usage};
+use super::hash::KeyHashBuilder;
 use super::index::{Index, IndexPosition};
 
 /// Each time a shard has run this many operations, expired keys are swept from another shard.
@@ -24,10 +24,10 @@ const SHRINK_MIN_CAPACITY: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Shard {
-    entries: HashMap<StoreKey, IndexedEntry, FixedState>,
+    entries: HashMap<StoreKey, IndexedEntry, KeyHashBuilder>,
     index: Index,
     /// The notifiers of the keys that duplicates wait for.
-    notifiers: HashMap<StoreKey, Arc<Notify>, FixedState>,
+    notifiers: HashMap<StoreKey, Arc<Notify>, KeyHashBuilder>,
     operations: usize,
 }
 
@@ -38,7 +38,7 @@ struct IndexedEntry {
 }
 
 impl Shard {
-    pub(super) fn new(hash_builder: FixedState) -> Self {
+    pub(super) fn new(hash_builder: KeyHashBuilder) -> Self {
         Self {
             entries: HashMap::with_hasher(hash_builder.clone()),
             index: Index::default(),
@@ -270,7 +270,7 @@ impl Shard {
 
 /// Frees the unused memory of a map. Shrinking takes time in proportion to the number of keys, but
 /// happens only after several times as many removals.
-fn shrink<T>(map: &mut HashMap<StoreKey, T, FixedState>) {
+fn shrink<T>(map: &mut HashMap<StoreKey, T, KeyHashBuilder>) {
     if map.capacity() > SHRINK_MIN_CAPACITY && map.len() < map.capacity() / 8 {
         map.shrink_to(map.len().saturating_mul(2));
     }

@@ -9,8 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use foldhash::fast::FixedState;
-
 use crate::error::ConfigError;
 use crate::idempotency::{Claim, Claimed, Fenced, Store, StoreKey, Stored, Tombstone};
 use crate::sync::Lock;
@@ -18,6 +16,7 @@ use crate::time::{self, Instant};
 use crate::value::Rng;
 
 use super::capacity::{Capacity, KEY_BYTES, Operation, Shortage};
+use super::hash::KeyHashBuilder;
 use super::listener::KeyListener;
 use super::shard::Shard;
 use super::{MemorySnapshot, MemoryStoreConfig};
@@ -118,7 +117,7 @@ pub struct MemoryStore {
 
 struct Shared {
     shards: Box<[Lock<Shard>]>,
-    hash_builder: FixedState,
+    hash_builder: KeyHashBuilder,
     capacity: Capacity,
     evict_oldest: bool,
 }
@@ -135,9 +134,7 @@ impl MemoryStore {
     /// Creates a store that generates its hash seeds with `rng`.
     pub(super) fn with_rng(rng: &Rng, config: MemoryStoreConfig) -> Result<Self, ConfigError> {
         config.validate()?;
-        // Clients choose the keys. Without a secret seed, they could search for keys that share a
-        // bucket.
-        let hash_builder = FixedState::with_seed(rng.bits());
+        let hash_builder = KeyHashBuilder::random(rng);
         let shards = 0..shard_count(&config);
         let shared = Shared {
             shards: shards
