@@ -1,4 +1,4 @@
-//! Tests the semaphore under every interleaving of a few threads.
+//! Tests the semaphore and the permit's cell under every interleaving of a few threads.
 
 use std::sync::Arc as StdArc;
 use std::task::{Wake, Waker};
@@ -7,9 +7,10 @@ use loom::cell::Cell;
 use loom::sync::{Arc, Notify};
 use loom::thread;
 
-use super::BulkheadConfig;
 use super::semaphore::{AcquireResult, Arrival, Semaphore};
+use super::shared_permit::PermitCell;
 use super::waiters::Ticket;
+use super::{BulkheadConfig, BulkheadLayer, SharedPermit};
 use crate::context::Priority;
 use crate::sync::atomic::{AtomicU32, Ordering};
 use crate::time;
@@ -172,5 +173,47 @@ fn loom_lowered_limit_applies_immediately() {
         late.join().unwrap();
         harness.leave();
         assert!(harness.is_empty());
+    });
+}
+
+/// Returns a bulkhead with two calls in flight, and the cell of one, which has its response. The
+/// other call makes a second release visible.
+fn cell_with_response() -> (BulkheadLayer, StdArc<PermitCell>) {
+    let layer = BulkheadLayer::new("loom", BulkheadConfig::default().concurrency(2)).unwrap();
+    for _ in 0..2 {
+        let acquired = layer.shared.semaphore.acquire(arrival);
+        assert!(matches!(acquired, AcquireResult::Permit));
+    }
+    let cell = PermitCell::new(layer.shared.hold(), None);
+    cell.set_permit();
+    cell.set_response();
+    (layer, cell)
+}
+
+#[test]
+fn loom_body_and_its_timer_release_the_permit_once() {
+    loom::model(|| {
+        let (layer, cell) = cell_with_response();
+        let of_timer = StdArc::clone(&cell);
+        let timer = thread::spawn(move || of_timer.end_call());
+        cell.keep_timer(Box::pin(time::Timer::unarmed()));
+        cell.end_call();
+        timer.join().unwrap();
+        assert_eq!(layer.shared.semaphore.in_flight(), 1);
+        drop(cell);
+        assert_eq!(layer.shared.semaphore.in_flight(), 1);
+    });
+}
+
+#[test]
+fn loom_keep_that_races_with_the_end_leaks_no_permit() {
+    loom::model(|| {
+        let (layer, cell) = cell_with_response();
+        let permit = SharedPermit(StdArc::clone(&cell));
+        let handler = thread::spawn(move || permit.keep());
+        cell.end_call();
+        drop(cell);
+        drop(handler.join().unwrap());
+        assert_eq!(layer.shared.semaphore.in_flight(), 1);
     });
 }
