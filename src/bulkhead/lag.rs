@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task;
 
-use crate::sync::Lock;
+use crate::sync::{Lock, Toggle};
 use crate::time::{self, Instant};
 
 /// The shortest time between two probes, the empty tasks that measure a thread's lag.
@@ -47,9 +47,8 @@ thread_local! {
 /// result. Returns false outside of a tokio task.
 pub(super) fn should_reject(now: Instant, rejects: impl FnOnce(Reading) -> bool) -> bool {
     with_meter(|meter, is_same_task| {
-        let (reading, probe) = meter
-            .lag
-            .record_call(now, is_same_task, *meter.last_probe.lock());
+        let last_probe = meter.last_probe();
+        let (reading, probe) = meter.lag.record_call(now, is_same_task, last_probe);
         meter.send_probe(probe);
         let is_rejected = rejects(reading);
         if !is_rejected {
@@ -64,7 +63,8 @@ pub(super) fn resume() {
     with_meter(|meter, is_same_task| {
         if !is_same_task {
             let now = time::now();
-            let probe = meter.lag.record_task(now, false, *meter.last_probe.lock());
+            let last_probe = meter.last_probe();
+            let probe = meter.lag.record_task(now, false, last_probe);
             meter.send_probe(probe);
         }
     });
@@ -88,14 +88,43 @@ fn with_meter<T: Default>(then: impl FnOnce(&mut LagMeter, bool) -> T) -> T {
 struct LagMeter {
     lag: LagTracker,
     last_task: Option<task::Id>,
-    last_probe: Arc<Lock<ProbeResult>>,
+    inbox: Arc<ProbeInbox>,
+    /// The result that was last read from `inbox`.
+    last_probe: ProbeResult,
+}
+
+/// Carries the results of probes to the meter that sent them.
+#[derive(Debug)]
+struct ProbeInbox {
+    result: Lock<ProbeResult>,
+    /// Changed only under the lock of `result`. While it is off, a call need not take that lock.
+    is_unread: Toggle,
+}
+
+impl Default for ProbeInbox {
+    fn default() -> Self {
+        Self {
+            result: Lock::default(),
+            is_unread: Toggle::new(false),
+        }
+    }
 }
 
 impl LagMeter {
+    #[inline]
+    fn last_probe(&mut self) -> ProbeResult {
+        if self.inbox.is_unread.is_on() {
+            let result = self.inbox.result.lock();
+            self.inbox.is_unread.turn(false);
+            self.last_probe = *result;
+        }
+        self.last_probe
+    }
+
     fn send_probe(&self, stamp: Option<Duration>) {
         if let Some(stamp) = stamp {
-            let last_probe = Arc::clone(&self.last_probe);
-            Probe { stamp, last_probe }.send_probe();
+            let inbox = Arc::clone(&self.inbox);
+            Probe { stamp, inbox }.send_probe();
         }
     }
 }
@@ -112,7 +141,7 @@ pub(super) struct ProbeResult {
 /// leaves no lag for the next runtime on this thread.
 struct Probe {
     stamp: Duration,
-    last_probe: Arc<Lock<ProbeResult>>,
+    inbox: Arc<ProbeInbox>,
 }
 
 impl Probe {
@@ -140,9 +169,10 @@ impl Probe {
 impl Drop for Probe {
     fn drop(&mut self) {
         let at = Some(time::now());
-        let mut last_probe = self.last_probe.lock();
+        let mut last_probe = self.inbox.result.lock();
         let stamp = last_probe.stamp.max(self.stamp);
         *last_probe = ProbeResult { stamp, at };
+        self.inbox.is_unread.turn(true);
     }
 }
 
