@@ -1,6 +1,7 @@
 //! The clock, timers, and time arithmetic that cannot overflow. `None` means never.
 
 mod age;
+mod reading;
 mod rounded;
 pub(crate) mod runtime;
 mod timer;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use crate::thread_local;
 
 pub(crate) use age::Age;
+pub(crate) use reading::ClockReading;
 pub(crate) use rounded::Rounded;
 pub(crate) use timer::{Timer, sleep_until};
 pub(crate) use tokio::time::Instant;

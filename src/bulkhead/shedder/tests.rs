@@ -7,6 +7,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::lag::{LagTracker, ProbeResult, STALL_THRESHOLD};
 use super::*;
+use crate::time;
 
 const MS: Duration = Duration::from_millis(1);
 
