@@ -4,6 +4,7 @@ mod age;
 mod reading;
 mod rounded;
 pub(crate) mod runtime;
+mod shared_timer;
 mod timer;
 
 use std::cell::Cell;
@@ -15,6 +16,7 @@ use crate::thread_local;
 pub(crate) use age::Age;
 pub(crate) use reading::ClockReading;
 pub(crate) use rounded::Rounded;
+pub(crate) use shared_timer::{TimerUser, offer_timer};
 pub(crate) use timer::{Timer, sleep_until};
 pub(crate) use tokio::time::Instant;
 

@@ -35,6 +35,7 @@ mod registry;
 mod replaced;
 mod resend;
 mod scenarios;
+mod server_time;
 mod setters;
 mod shortcuts;
 mod subsets;
