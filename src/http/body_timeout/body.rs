@@ -107,6 +107,12 @@ impl<B: Body> TimedBody<B> {
         }
     }
 
+    pub(super) const fn unlimited(body: B) -> Self {
+        Self {
+            limited: LimitedBody::unlimited(body),
+        }
+    }
+
     pub(super) fn counted(
         body: B,
         limits: BodyLimits,

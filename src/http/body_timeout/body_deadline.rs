@@ -17,7 +17,8 @@ use super::{BodyLimits, TimedBody};
 /// body streams. See [`TimedBody`].
 ///
 /// Calls are counted when their bodies end, with `layer="body_deadline"`. This label is the same on
-/// the client and the server, so give the two layers different names.
+/// the client and the server, so give the two layers different names. A body without a deadline is
+/// not counted.
 #[derive(Clone, Debug)]
 pub struct CoverBody {
     state: Arc<BodyLayerState>,
@@ -49,6 +50,9 @@ impl<B: Body> Cover<http::Response<B>> for CoverBody {
     type Response = http::Response<TimedBody<B>>;
 
     fn cover(&self, response: http::Response<B>, deadline: Deadline) -> Self::Response {
+        if deadline == Deadline::NEVER {
+            return response.map(TimedBody::unlimited);
+        }
         let limits = BodyLimits::until(deadline);
         let response = crate::http::limit_permits(response, &limits);
         let call_guard = CallGuard::new(&self.state);

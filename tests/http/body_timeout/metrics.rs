@@ -163,8 +163,9 @@ async fn body_with_a_deadline_is_counted_with_the_deadline_label() {
     let metrics = Metrics::of("body_deadline", "db");
     let cover = metrics.record(|| CoverBody::new("db"));
     let _other = cover.cover(Response::new(silent()), Deadline::NEVER);
+    assert!(metrics.changes().is_empty(), "no deadline, so not counted");
     let response = cover.cover(Response::new(silent()), Deadline::within(SECOND));
-    assert_eq!(metrics.changes(), ["bodies_open 2"]);
+    assert_eq!(metrics.changes(), ["bodies_open 1"]);
     let mut body = Box::pin(response.into_body());
     assert!(read(&mut body).await.1.is_some());
     let counted = [
