@@ -3,6 +3,7 @@
 mod bodies;
 mod boxed;
 mod causes;
+mod default_layers;
 mod functions;
 mod handlers;
 mod memory;
