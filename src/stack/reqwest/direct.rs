@@ -45,7 +45,12 @@ impl fmt::Debug for DirectCell {
 }
 
 /// The default layers of a client, around a service that sends any call's attempts.
-pub(super) struct DirectService(Layers);
+pub(super) struct DirectService {
+    for_chain: Layers,
+    /// Writes no attempt to the extensions, because a client does not read it. That saves 3
+    /// allocations (`benches/server`, table `reqwest`).
+    for_client: Layers,
+}
 
 impl DirectService {
     /// Returns the service of `stack`, if its cell is enabled and it has only the default layers.
@@ -57,8 +62,14 @@ impl DirectService {
     }
 
     fn new(layers: &HttpClient) -> Self {
-        let layers = layers.clone().wrap_retry_classifier();
-        Self(unsharded(|| layers.layer(SendAttempt)))
+        let mut layers = layers.clone().wrap_retry_classifier();
+        let for_chain = unsharded(|| layers.layer(SendAttempt));
+        layers.retry.context.omit_extension();
+        let for_client = unsharded(|| layers.layer(SendAttempt));
+        Self {
+            for_chain,
+            for_client,
+        }
     }
 
     pub(super) fn send<'a>(&self, transport: Transport<'a>, mut request: Request) -> Sending<'a> {
@@ -68,7 +79,12 @@ impl DirectService {
             body,
             transport: transport.clone(),
         });
-        transport.call_through(self.0.clone(), request)
+        let service = if transport.keeps_extensions() {
+            &self.for_chain
+        } else {
+            &self.for_client
+        };
+        transport.call_through(service.clone(), request)
     }
 }
 
