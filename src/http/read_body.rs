@@ -25,7 +25,8 @@ pub struct ReadBody<B: Body> {
 #[pin_project(project = RestProjection)]
 enum Rest<B, E> {
     Ended,
-    Trailers(Option<HeaderMap>),
+    /// Boxed, because few bodies have trailers, and each move of a body would copy their 96 bytes.
+    Trailers(Option<Box<HeaderMap>>),
     More(#[pin] B),
     Failed(Option<E>),
 }
@@ -57,7 +58,9 @@ impl<B: Body> ReadBody<B> {
     pub(super) fn whole(data: Bytes, trailers: Option<HeaderMap>) -> Self {
         Self {
             data,
-            rest: trailers.map_or(Rest::Ended, |trailers| Rest::Trailers(Some(trailers))),
+            rest: trailers.map_or(Rest::Ended, |trailers| {
+                Rest::Trailers(Some(Box::new(trailers)))
+            }),
         }
     }
 
@@ -67,9 +70,9 @@ impl<B: Body> ReadBody<B> {
     }
 
     /// Returns the buffered trailers, if they have not been returned as a frame yet.
-    pub(super) const fn trailers(&self) -> Option<&HeaderMap> {
+    pub(super) fn trailers(&self) -> Option<&HeaderMap> {
         match &self.rest {
-            Rest::Trailers(trailers) => trailers.as_ref(),
+            Rest::Trailers(trailers) => trailers.as_deref(),
             Rest::Ended | Rest::More(_) | Rest::Failed(_) => None,
         }
     }
@@ -103,7 +106,9 @@ impl<B: Body<Data = Bytes>> Body for ReadBody<B> {
         }
         let frame = match this.rest.as_mut().project() {
             RestProjection::Ended => None,
-            RestProjection::Trailers(trailers) => trailers.take().map(Frame::trailers).map(Ok),
+            RestProjection::Trailers(trailers) => trailers
+                .take()
+                .map(|trailers| Ok(Frame::trailers(*trailers))),
             RestProjection::Failed(error) => error.take().map(Err),
             RestProjection::More(body) => return Poll::Ready(ready!(body.poll_frame(cx))),
         };

@@ -1,5 +1,6 @@
 //! Parses the text of an idempotency key.
 
+use std::borrow::Cow;
 use std::error::Error as StdError;
 use std::fmt;
 
@@ -44,22 +45,21 @@ impl StdError for KeyError {}
 ///
 /// Parameters after a quoted string (§3.1.2) are ignored, because none has a meaning. A string
 /// without quotes cannot have parameters, because they could not be told apart from the key.
-pub(super) fn parse(value: &[u8]) -> Result<Vec<u8>, KeyError> {
+pub(super) fn parse(value: &[u8]) -> Result<Cow<'_, [u8]>, KeyError> {
     let value = value.trim_ascii();
     let is_text = |key: &[u8]| key.iter().all(|byte| matches!(byte, b' '..=b'~'));
+    let needs_quotes = |byte: &u8| matches!(byte, b' ' | b'"' | b',' | b';' | b'\\');
     let key = match value.strip_prefix(b"\"") {
         Some(quoted) => {
             let (key, rest) = unquote(quoted).ok_or(KeyError::MalformedQuotes)?;
             if !are_parameters(rest) {
                 return Err(KeyError::MalformedQuotes);
             }
-            key
+            Cow::Owned(key)
         }
         None if !is_text(value) => return Err(KeyError::InvalidCharacter),
-        None if value.iter().any(|byte| b" \",;\\".contains(byte)) => {
-            return Err(KeyError::NeedsQuotes);
-        }
-        None => value.to_vec(),
+        None if value.iter().any(needs_quotes) => return Err(KeyError::NeedsQuotes),
+        None => Cow::Borrowed(value),
     };
     if !is_text(&key) {
         return Err(KeyError::InvalidCharacter);
@@ -143,7 +143,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn read(value: &[u8]) -> Result<String, KeyError> {
-        parse(value).map(|key| String::from_utf8(key).unwrap())
+        parse(value).map(|key| String::from_utf8(key.into_owned()).unwrap())
     }
 
     #[test]
