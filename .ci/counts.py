@@ -1,15 +1,16 @@
 #!/usr/bin/env python3
 """Counts the cost of a call with valgrind, and compares it with benches/instructions/baseline.tsv.
 
-    .ci/counts.py                 fails if a case costs more than its baseline
-    .ci/counts.py --write         replaces the baseline
-    .ci/counts.py --show [text]   only shows the cases whose name contains the text, also those of other crates
-    .ci/counts.py --table [text]  also shows the median and smallest times, on one thread and on two
-    .ci/counts.py --adapter       compares a recorder of `metrics` 0.24 (recorded) with one of 0.25 (adapted)
+    .ci/counts.py                   fails if a case costs more than its baseline
+    .ci/counts.py --write           replaces the baseline
+    .ci/counts.py --show [text]     only shows the cases whose name contains the text, also those of other crates
+    .ci/counts.py --table [text]    also shows the median and smallest times, on one thread and on two
+    .ci/counts.py --adapter [text]  compares a minimal recorder of `metrics` 0.24 (direct) with one of 0.25 (adapted)
 
-Each case runs over a service that responds at once, with and without a metrics recorder, and over one that is
-pending once. It runs twice, the second time with twice as many calls. The difference is the cost of the calls,
-without the setup of the service.
+Each case runs over a service that responds at once, and over one that is pending once. Our cases run without a
+recorder, and with the Prometheus recorder, with which docs/benchmarks.md measures the times. A case runs twice, the
+second time with twice as many calls. The difference is the cost of the calls, without the setup of the service.
+The clock is simulated, so a busy machine changes no count.
 
 The baseline is a ceiling. More allocations, locked operations or clock reads than the baseline mean a mistake, so
 they fail. So does a rise of a tenth in instructions or in the size of the response future.
@@ -70,6 +71,7 @@ def profile(arguments: list[str]) -> list[int]:
             "valgrind",
             "--tool=callgrind",
             "--collect-bus=yes",
+            "--zero-before=calls::clock::simulate",
             f"--callgrind-out-file={out.name}",
             *arguments,
         )
@@ -123,14 +125,15 @@ def measure_all(binary: str, wanted: Callable[[str], bool]) -> Figures:
     names = [name for name in output(binary).split() if wanted(name)]
     ours = [name for name in names if "mainstay" in name]
     cases = names + [f"{name} recorded" for name in ours] + [f"{name} pending" for name in names]
+    cases += [f"{name} recorded pending" for name in ours]
     with ThreadPoolExecutor(os.cpu_count()) as pool:
         return dict(pool.map(lambda case: measure(binary, case), cases))
 
 
 def show(measured: Figures, columns: list[str]) -> None:
-    print(f"{'':42}" + "".join(f"{column:>14}" for column in columns))
+    print(f"{'':52}" + "".join(f"{column:>14}" for column in columns))
     for case, figures in measured.items():
-        print(f"{case:42}" + "".join(f"{figure:14.2f}" for figure in figures))
+        print(f"{case:52}" + "".join(f"{figure:14.2f}" for figure in figures))
 
 
 def tools() -> str:
@@ -173,9 +176,9 @@ def main() -> None:
             else:
                 timed = {case: [*time(binary, case), *figures] for case, figures in measured.items()}
                 show(timed, [*TIMES, *COLUMNS])
-        case ["--adapter"]:
-            names = [name for name in output(binary).split() if "mainstay" in name]
-            cases = [f"{name} {recorder}" for name in names for recorder in ("recorded", "adapted")]
+        case ["--adapter", *text]:
+            names = [name for name in output(binary).split() if all(part in name for part in ["mainstay", *text])]
+            cases = [f"{name} {recorder}" for name in names for recorder in ("direct", "adapted")]
             show(dict(measure(binary, case) for case in cases), COLUMNS)
         case ["--write"]:
             write(measure_all(binary, lambda name: "mainstay" in name), BASELINE)

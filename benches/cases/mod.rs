@@ -47,8 +47,10 @@ macro_rules! all {
                 mainstay_respond_grpc,
                 mainstay_stack_client,
                 mainstay_stack_server,
+                mainstay_stack_read_deadline,
                 mainstay_stack_without_key,
                 mainstay_stack_known_key,
+                mainstay_stack_new_key,
             }
         }
     };

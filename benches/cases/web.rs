@@ -113,6 +113,11 @@ pub(crate) fn mainstay_stack_server(inner: impl Inner) -> impl Case {
     over(super::layer(stack, under(inner)), timed)
 }
 
+pub(crate) fn mainstay_stack_read_deadline(inner: impl Inner) -> impl Case {
+    let stack = Stack::server("bench").read_deadline().build();
+    over(super::layer(stack, under(inner)), timed)
+}
+
 /// A server with an idempotency layer forwards a POST without a key.
 pub(crate) fn mainstay_stack_without_key(inner: impl Inner) -> impl Case {
     server_with_idempotency(inner, post)
@@ -123,8 +128,16 @@ pub(crate) fn mainstay_stack_known_key(inner: impl Inner) -> impl Case {
     Driven::new(server_with_idempotency(inner, |_| keyed(7)))
 }
 
+/// The same server runs a request with a new key, and stores its response.
+pub(crate) fn mainstay_stack_new_key(inner: impl Inner) -> impl Case {
+    Driven::new(server_with_idempotency(inner, keyed))
+}
+
 fn server_with_idempotency(inner: impl Inner, request: fn(u64) -> Request<Body>) -> impl Case {
-    let store = MemoryStore::new(MemoryStoreConfig::default()).expect("settings in range");
+    let store = MemoryStoreConfig::default()
+        .records(1024)
+        .evict_oldest(true);
+    let store = MemoryStore::new(store).expect("settings in range");
     let once = IdempotencyLayer::http("bench", IdempotencyConfig::at_most_once(), store);
     let once = once.expect("settings in range").single_tenant();
     let stack = Stack::server("bench").idempotency(once).build();

@@ -8,11 +8,13 @@
 //! calls <case> time <threads> prints nanoseconds per call, on threads that share the layer
 //! ```
 //!
-//! Further arguments: `recorded` installs a recorder of `metrics` 0.24, and `adapted` one of 0.25.
-//! `pending` uses an inner service that is pending once.
+//! Further arguments: `recorded` installs the Prometheus recorder, and `pending` uses an inner
+//! service that is pending once. To measure the adapter, `direct` installs a minimal recorder of
+//! `metrics` 0.24, and `adapted` one of 0.25.
 
 #[path = "../cases/mod.rs"]
 mod cases;
+mod clock;
 mod recorder;
 mod recorder_0_25;
 
@@ -20,6 +22,7 @@ use std::hint::black_box;
 use std::sync::Barrier;
 use std::time::Instant;
 
+use metrics_exporter_prometheus::PrometheusBuilder;
 use tower::Service;
 
 use cases::{Answer, AnswerLater, Inner};
@@ -109,10 +112,18 @@ fn main() {
         [_] => panic!("unknown arguments; the top of calls.rs lists them"),
     };
     if further.contains(&"recorded") {
-        recorder::install(());
+        let recorder = PrometheusBuilder::new().install_recorder();
+        recorder.expect("no recorder is installed yet");
+    }
+    if further.contains(&"direct") {
+        recorder::install();
     }
     if further.contains(&"adapted") {
         recorder_0_25::install();
+    }
+    if matches!(task, Task::Calls(_)) {
+        // Only now, because the Prometheus recorder calibrates its own clock by the real one.
+        clock::simulate();
     }
     if further.contains(&"pending") {
         case(name, AnswerLater, &task);

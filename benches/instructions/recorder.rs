@@ -7,15 +7,11 @@ use metrics::{
     Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
 
-/// Installs a recorder that contains `content`.
-///
-/// With `()` it has no size, and the crate does not look for idle series. That search depends on
-/// the time, so it would change the counts. With other contents it costs what a real recorder does.
-pub(crate) fn install(content: impl Send + Sync + 'static) {
-    metrics::set_global_recorder(Plain(content)).expect("no recorder is installed yet");
+pub(crate) fn install() {
+    metrics::set_global_recorder(Plain).expect("no recorder is installed yet");
 }
 
-struct Plain<T>(T);
+struct Plain;
 
 struct Count(AtomicU64);
 
@@ -25,7 +21,7 @@ impl HistogramFn for Count {
     }
 }
 
-impl<T> Recorder for Plain<T> {
+impl Recorder for Plain {
     fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
     fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}

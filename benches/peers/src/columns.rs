@@ -11,6 +11,7 @@ use tower_resilience::retry::{ExponentialRandomBackoff, RetryLayer};
 use tower_resilience::timelimiter::TimeLimiterLayer;
 
 use crate::cases::{AnswerLater, breaker, bulkhead, retry, stack, timeout};
+use crate::counter::count;
 use crate::rounds::Subject;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -49,8 +50,9 @@ pub fn tower() -> Column {
     ]
 }
 
-/// seatbelt has no bulkhead, so its last row has tower's limit.
-pub fn seatbelt() -> Column {
+/// seatbelt has no bulkhead, so its last row has tower's limit. If `is_counted`, each layer counts
+/// its calls.
+pub fn seatbelt(is_counted: bool) -> Column {
     let context = ResilienceContext::new(tick::Clock::new_tokio());
     let timeout = || {
         seatbelt::timeout::Timeout::layer("timeout", &context)
@@ -71,6 +73,19 @@ pub fn seatbelt() -> Column {
             .rejected_input_error(|_, _| BoxError::from("the circuit is open"))
     };
     let limit = ConcurrencyLimitLayer::new(CONCURRENCY);
+    if is_counted {
+        let limit = (count("limit"), limit);
+        let retry = || (count("retry"), retry());
+        let breaker = || (count("breaker"), breaker());
+        let timeout = || (count("timeout"), timeout());
+        return [
+            Some(subject(timeout())),
+            Some(subject(retry())),
+            None,
+            Some(subject(breaker())),
+            Some(subject((limit, retry(), breaker(), timeout()))),
+        ];
+    }
     [
         Some(subject(timeout())),
         Some(subject(retry())),

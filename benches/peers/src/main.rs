@@ -2,14 +2,16 @@
 
 mod cases;
 mod columns;
+#[path = "../../server/src/counter.rs"]
+mod counter;
 #[path = "../../server/src/publish.rs"]
 mod publish;
-#[path = "../../instructions/recorder.rs"]
-mod recorder;
 #[path = "../../cases/rounds.rs"]
 mod rounds;
 
 use std::process::ExitCode;
+
+use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::columns::{Column, ROWS};
 use crate::rounds::{CALLS, ROUNDS, Subject, measure_in_turns};
@@ -19,6 +21,9 @@ cargo run --profile plain [-- --write]
 
 Prints the nanoseconds that each layer adds to a call. `--write` also puts the table into the docs.
 ";
+
+/// Read by `counter.rs`.
+const HAS_METRICS: bool = true;
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -32,13 +37,15 @@ fn main() -> ExitCode {
     let mut bare = Subject::new(cases::AnswerLater);
     let mut columns = vec![
         ("**mainstay**", columns::mainstay()),
-        ("seatbelt", columns::seatbelt()),
+        ("seatbelt", columns::seatbelt(false)),
         ("tower-resilience", columns::tower_resilience()),
         ("tower", columns::tower()),
     ];
     // A layer keeps the recorder that it was built with, so the columns above have none.
-    recorder::install(0_u8);
-    columns.push(("mainstay with a recorder", columns::mainstay()));
+    let recorder = PrometheusBuilder::new().install_recorder();
+    recorder.expect("no recorder is installed yet");
+    columns.push(("**mainstay with a recorder**", columns::mainstay()));
+    columns.push(("seatbelt with a recorder", columns::seatbelt(true)));
 
     let cells = columns.iter_mut().flat_map(|(_, column)| column).flatten();
     measure_in_turns([&mut bare].into_iter().chain(cells));

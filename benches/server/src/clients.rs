@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderMap, Request, Response, Uri};
+use http::{Request, Response};
 use http_body::Body;
 use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::Client;
@@ -72,7 +72,7 @@ impl Service<Request<Full<Bytes>>> for Transport {
 }
 
 /// Starts a call on the current runtime. The call panics if the response is wrong.
-pub type Call = Box<dyn Fn(Uri, HeaderMap) -> JoinHandle<()>>;
+pub type Call = Box<dyn Fn(Request<Bytes>) -> JoinHandle<()>>;
 
 /// Puts layers around a transport. Two threads use the same layers.
 pub type MakeClient = Box<dyn Fn(Transport) -> Call + Send + Sync>;
@@ -182,10 +182,9 @@ where
     B::Data: Send,
     B::Error: Debug + Send,
 {
-    Box::new(move |uri, headers| {
+    Box::new(move |request| {
         let service = service.clone();
-        let mut request = Request::get(uri).body(Full::default()).expect("valid");
-        *request.headers_mut() = headers;
+        let request = request.map(Full::new);
         tokio::spawn(async move {
             let response = service.oneshot(request).await.expect("a response");
             assert_eq!(response.status(), 200);

@@ -8,7 +8,8 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use axum::Router;
-use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rustix::time::{ClockId, clock_gettime};
@@ -68,9 +69,19 @@ pub struct Lane {
 }
 
 impl Lane {
-    fn uri(&self, load: &Load) -> Uri {
+    fn requests(&self, load: &Load) -> Vec<Request<Bytes>> {
         let uri = format!("http://{}{}", self.address, load.path);
-        uri.parse().expect("it is valid")
+        let mut request = Request::get(uri).body(Bytes::new()).expect("it is valid");
+        if !load.body.is_empty() {
+            *request.method_mut() = Method::PUT;
+            *request.body_mut() = Bytes::from_static(load.body);
+        }
+        let with_headers = |_| {
+            let mut request = request.clone();
+            *request.headers_mut() = headers(load);
+            request
+        };
+        (0..CALLS).map(with_headers).collect()
     }
 }
 
@@ -113,14 +124,12 @@ impl Runtimes {
             Side::Server => (meter, unmeasured),
             Side::Client => (unmeasured, meter),
         };
-        let uri = lane.uri(load);
         // Before the measurement, because it is the work of the caller.
-        let mut headers: Vec<_> = (0..CALLS).map(|_| headers(load)).collect();
+        let mut requests = lane.requests(load);
         let mut calls: Vec<JoinHandle<()>> = Vec::with_capacity(CALLS as usize);
         let mut cost = client(&mut || {
             let _entered = self.client.enter();
-            let call = |headers| (lane.call)(uri.clone(), headers);
-            calls.extend(headers.drain(..).map(call));
+            calls.extend(requests.drain(..).map(&lane.call));
         });
         while !calls.iter().all(JoinHandle::is_finished) {
             cost += client(&mut || take_turn(&self.client));
@@ -136,8 +145,8 @@ impl Runtimes {
     pub fn bytes_in_flight(&self, lane: &Lane, load: &Load) -> i64 {
         let (calls, allocated) = crate::alloc::measure(|| {
             let entered = self.client.enter();
-            let call = |_| (lane.call)(lane.uri(load), headers(load));
-            let calls: Vec<_> = (0..CALLS).map(call).collect();
+            let requests = lane.requests(load);
+            let calls: Vec<_> = requests.iter().cloned().map(&lane.call).collect();
             drop(entered);
             take_turn(&self.client);
             calls

@@ -3,14 +3,13 @@
 mod alloc;
 mod builds;
 mod clients;
+mod counter;
 mod instructions;
 mod lane;
 mod memory;
 mod page;
 mod peers;
 mod publish;
-#[path = "../../instructions/recorder.rs"]
-mod recorder;
 mod rounds;
 mod servers;
 mod tables;
@@ -19,7 +18,7 @@ mod ways;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use metrics_exporter_prometheus::PrometheusBuilder;
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::tables::{TABLES, Table};
@@ -27,7 +26,7 @@ use crate::tables::{TABLES, Table};
 const HELP: &str = "\
 cargo run --release -- COMMAND
 
-  times [TABLE]...         measures processor time, for a minute each table
+  times [TABLE]...         measures processor time, for 40 s each table
   counts [TABLE]...        counts instructions, locked operations and allocations, with valgrind
   memory                   counts the bytes of the layers, of a call in flight and of a key
   builds                   measures clean builds: their crates and seconds
@@ -58,10 +57,9 @@ fn main() -> ExitCode {
 fn run(words: &[&str], writes: bool) -> Option<()> {
     match words {
         ["times", names @ ..] => {
-            let recorder = PrometheusBuilder::new().install_recorder();
-            let recorder = recorder.expect("no recorder is installed yet");
+            let recorder = install_recorder();
             for table in tables(names)? {
-                let each = Duration::from_secs(30);
+                let each = Duration::from_secs(20);
                 let times =
                     |threads| rounds::times(table, threads, each, &|| recorder.run_upkeep());
                 let text = page::times(table, &[times(1), times(2)]);
@@ -78,8 +76,7 @@ fn run(words: &[&str], writes: bool) -> Option<()> {
         ["builds"] => page::publish("builds", &builds::table(), writes),
         ["places"] => page::publish("places", &builds::places(), writes),
         ["profile", name, row, load] => {
-            // A recorder with a size, so that idle series are registered again.
-            recorder::install(0_u8);
+            install_recorder();
             let table = Table::named(name)?;
             let subjects = (table.subjects)();
             let subject = subjects.get(row.parse::<usize>().ok()?)?;
@@ -89,6 +86,12 @@ fn run(words: &[&str], writes: bool) -> Option<()> {
         _ => return None,
     }
     Some(())
+}
+
+/// Times and counts use the same recorder, so that the counts explain the times.
+fn install_recorder() -> PrometheusHandle {
+    let recorder = PrometheusBuilder::new().install_recorder();
+    recorder.expect("no recorder is installed yet")
 }
 
 fn tables(names: &[&str]) -> Option<Vec<&'static Table>> {

@@ -2,6 +2,7 @@
 //!
 //! Retry and breaker treat errors and responses of the class 5xx as failures, as ours do.
 
+use std::fmt::Debug;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -24,21 +25,33 @@ use tower::limit::GlobalConcurrencyLimitLayer;
 use tower::load_shed::LoadShedLayer;
 use tower::retry::{Policy, RetryLayer};
 use tower::timeout::TimeoutLayer;
-use tower::util::{MapErrLayer, MapRequestLayer, MapResultLayer};
-use tower::{BoxError, Layer};
+use tower::util::{MapErrLayer, MapRequestLayer};
+use tower::{BoxError, Layer, Service};
 use tower_http::timeout::ResponseBodyTimeoutLayer;
 use tower_resilience::bulkhead::BulkheadLayer;
 use tower_resilience::circuitbreaker::CircuitBreakerLayer;
 use tower_resilience::retry::ExponentialRandomBackoff;
 use tower_resilience::timelimiter::TimeLimiterLayer;
 
-use crate::HAS_METRICS;
 use crate::clients::{self, MakeClient, behind};
+use crate::counter::count;
 use crate::servers::{self, app};
 
 /// The default of our bulkhead.
 const CONCURRENCY: usize = 1_000;
 const BASE_DELAY: Duration = Duration::from_millis(10);
+const DEADLINE_HEADER: &str = "x-request-timeout-ms";
+
+/// The work of a server's layers.
+#[derive(Clone, Copy)]
+pub enum Job {
+    /// Bulkhead and timeout.
+    TwoLayers,
+    /// Also a trace. The caller's deadline is removed, as in a default `Stack::server`.
+    Default,
+    /// Also a trace, and the caller's deadline is read.
+    Deadline,
+}
 
 fn has_failed<B, E>(result: &Result<Response<B>, E>) -> bool {
     !result
@@ -98,25 +111,8 @@ fn with_metrics<In, Out>(context: ResilienceContext<In, Out>) -> ResilienceConte
     context
 }
 
-/// Counts the calls of one layer by outcome, as each of ours does. seatbelt counts no healthy call.
-fn count<R, E>(
-    layer: &'static str,
-) -> MapResultLayer<impl Fn(Result<R, E>) -> Result<R, E> + Copy> {
-    let counter =
-        |outcome| metrics::counter!("calls_total", "layer" => layer, "outcome" => outcome);
-    // Leaked, so that a clone of the service writes to no shared reference count.
-    let [ok, error] = &*Box::leak(Box::new(["ok", "error"].map(counter)));
-    MapResultLayer::new(move |result: Result<R, E>| {
-        if HAS_METRICS {
-            let counter = if result.is_ok() { ok } else { error };
-            counter.increment(1);
-        }
-        result
-    })
-}
-
-fn recovery<B>(result: &Result<Response<B>, BoxError>) -> RecoveryInfo {
-    if has_failed(result) {
+fn recovery(has_failed: bool) -> RecoveryInfo {
+    if has_failed {
         RecoveryInfo::retry()
     } else {
         RecoveryInfo::never()
@@ -149,22 +145,43 @@ pub fn tower_resilience_client(whole: bool) -> MakeClient {
     }
 }
 
-/// The same with seatbelt. It has no bulkhead, so the limit is tower's.
+/// The same with seatbelt.
 pub fn seatbelt_client(whole: bool) -> MakeClient {
+    let layers = layer_fn(|inner| seatbelt(inner, |it| Some(Clone::clone(it)), has_failed));
+    if whole {
+        behind((body_timeout(), layers))
+    } else {
+        behind(layers)
+    }
+}
+
+/// Puts retry, breaker and timeout around `inner`. seatbelt has no bulkhead, so the limit is
+/// tower's.
+pub fn seatbelt<S, In, Out>(
+    inner: S,
+    copy: impl Fn(&In) -> Option<In> + Send + Sync + 'static,
+    has_failed: impl Fn(&Result<Out, BoxError>) -> bool + Copy + Send + Sync + 'static,
+) -> impl Service<In, Response = Out, Error: Debug + Send, Future: Send> + Clone + Send + Sync
+where
+    S: Service<In, Response = Out, Error: Into<BoxError> + 'static, Future: Send>,
+    S: Clone + Send + Sync + 'static,
+    In: Send + 'static,
+    Out: Send + 'static,
+{
     let context = context();
     let retry = seatbelt::retry::Retry::layer("retry", &context)
-        .clone_input()
-        .recovery_with(|result, _| recovery(result))
+        .clone_input_with(move |input, _| copy(input))
+        .recovery_with(move |result, _| recovery(has_failed(result)))
         .max_retry_attempts(2)
         .base_delay(BASE_DELAY)
         .backoff(Backoff::Exponential);
     let breaker = seatbelt::breaker::Breaker::layer("breaker", &context)
-        .recovery_with(|result, _| recovery(result))
+        .recovery_with(move |result, _| recovery(has_failed(result)))
         .rejected_input_error(|_, _| BoxError::from("the circuit is open"));
     let timeout = seatbelt::timeout::Timeout::layer("timeout", &context)
         .timeout(clients::LIMIT)
         .timeout_error(|_| BoxError::from("timed out"));
-    let errors = MapErrLayer::new(BoxError::from);
+    let errors = MapErrLayer::new(Into::<BoxError>::into);
     let layers = (
         (count("limit"), limit()),
         (count("retry"), retry),
@@ -172,11 +189,7 @@ pub fn seatbelt_client(whole: bool) -> MakeClient {
         (count("timeout"), timeout),
         errors,
     );
-    if whole {
-        behind((body_timeout(), layers))
-    } else {
-        behind(layers)
-    }
+    layers.layer(inner)
 }
 
 /// Neither crate limits a client's response body, so the limit is that of tower-http.
@@ -210,11 +223,16 @@ struct Deadline(Instant);
 
 /// Neither crate has a deadline. This reads one header, and gives the deadline to the handler.
 fn deadline(mut request: Request) -> Request {
-    let field = request.headers().get("x-request-timeout-ms");
+    let field = request.headers().get(DEADLINE_HEADER);
     let millis = field.and_then(|field| field.to_str().ok()?.parse().ok());
     let left = millis.map_or(servers::LIMIT, Duration::from_millis);
     let ends = Instant::now() + left.min(servers::LIMIT);
     request.extensions_mut().insert(Deadline(ends));
+    request
+}
+
+fn remove_deadline(mut request: Request) -> Request {
+    request.headers_mut().remove(DEADLINE_HEADER);
     request
 }
 
@@ -234,24 +252,27 @@ pub fn tower_server() -> Router {
     app().layer((respond, LoadShedLayer::new(), limit(), timeout))
 }
 
-/// Bulkhead and timeout. With `whole`, also a trace and a deadline.
-///
 /// The body gets no limit. `Stack::server` limits it only by a caller's deadline, and the measured
 /// requests have none.
-pub fn tower_resilience_server(whole: bool) -> Router {
+pub fn tower_resilience_server(job: Job) -> Router {
     let respond = HandleErrorLayer::<_, ()>::new(unavailable);
     let timeout = TimeLimiterLayer::builder().timeout_fn(time_left);
     let layers = (respond, bulkhead(), timeout.name("api").build());
-    if whole {
-        let read = MapRequestLayer::new(|request| deadline(trace(request)));
-        app().layer((read, layers))
-    } else {
-        app().layer(layers)
+    match job {
+        Job::TwoLayers => app().layer(layers),
+        Job::Default => {
+            let read = MapRequestLayer::new(|request| remove_deadline(trace(request)));
+            app().layer((read, layers))
+        }
+        Job::Deadline => {
+            let read = MapRequestLayer::new(|request| deadline(trace(request)));
+            app().layer((read, layers))
+        }
     }
 }
 
 /// The same with seatbelt, and tower's limit.
-pub fn seatbelt_server(whole: bool) -> Router {
+pub fn seatbelt_server(job: Job) -> Router {
     let respond = HandleErrorLayer::<_, ()>::new(unavailable);
     let timeout = seatbelt::timeout::Timeout::layer("timeout", &context())
         .timeout(servers::LIMIT)
@@ -263,10 +284,15 @@ pub fn seatbelt_server(whole: bool) -> Router {
     let errors = MapErrLayer::new(BoxError::from);
     let limit = (count("limit"), LoadShedLayer::new(), limit());
     let layers = (respond, limit, count("timeout"), timeout, errors);
-    if whole {
-        let read = MapRequestLayer::new(|request| deadline(trace(request)));
-        app().layer((read, count("deadline"), layers))
-    } else {
-        app().layer(layers)
+    match job {
+        Job::TwoLayers => app().layer(layers),
+        Job::Default => {
+            let read = MapRequestLayer::new(|request| remove_deadline(trace(request)));
+            app().layer((read, layers))
+        }
+        Job::Deadline => {
+            let read = MapRequestLayer::new(|request| deadline(trace(request)));
+            app().layer((read, count("deadline"), layers))
+        }
     }
 }

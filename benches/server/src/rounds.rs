@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use crate::lane::{CALLS, Lane, Runtimes, allocations, profiled, time, unmeasured};
 use crate::tables::{Load, Side, Subject, Table};
 
-/// Batches that a subject has before the next has its turn. So few, that no layer becomes idle
-/// while the others have their turns.
+/// Batches that a subject has before the next has its turn. Few, so that all subjects meet the
+/// same state of the machine.
 const BLOCK: usize = 6;
 /// Batches at the start of a block that are not counted, because the caches hold another subject.
+/// A layer that was idle also registers its metrics again in them.
 const WARM_UP: usize = 2;
 /// Longer than the time after which a layer registers its metrics again.
 const IDLE: Duration = Duration::from_millis(300);

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::Request;
-use axum::routing::get;
+use axum::routing::{get, put};
 use http::header::{CACHE_CONTROL, HOST};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::deadline::DeadlineServerLayer;
@@ -17,7 +17,7 @@ use mainstay::timeout::TimeoutLayer;
 use mainstay::trace::TraceServerLayer;
 use tower::util::MapRequestLayer;
 
-use crate::peers;
+use crate::peers::{self, Job};
 
 pub const RESPONSE: &str = "hello\n";
 pub const LIMIT: Duration = Duration::from_secs(30);
@@ -30,6 +30,7 @@ macro_rules! behind {
 }
 
 pub fn stacks() -> Vec<(&'static str, Router)> {
+    let default = Stack::server("public").build().expect("valid");
     let stack = Stack::server("api").read_deadline().deadline(LIMIT);
     let stack = stack.build().expect("valid");
     let bulkhead = BulkheadLayer::http("api", BulkheadConfig::default()).expect("valid");
@@ -40,18 +41,36 @@ pub fn stacks() -> Vec<(&'static str, Router)> {
             "tower: load shed, concurrency limit, timeout",
             peers::tower_server(),
         ),
-        ("**`Stack::server`**", app().layer(stack)),
+        ("**`Stack::server`**", app().layer(default)),
         (
             "the same job with tower-resilience",
-            peers::tower_resilience_server(true),
+            peers::tower_resilience_server(Job::Default),
         ),
-        ("the same job with seatbelt", peers::seatbelt_server(true)),
+        (
+            "the same job with seatbelt",
+            peers::seatbelt_server(Job::Default),
+        ),
+        (
+            "**`Stack::server` with `read_deadline`**",
+            app().layer(stack),
+        ),
+        (
+            "the same job with tower-resilience",
+            peers::tower_resilience_server(Job::Deadline),
+        ),
+        (
+            "the same job with seatbelt",
+            peers::seatbelt_server(Job::Deadline),
+        ),
         ("**bulkhead, timeout**", behind!(bulkhead, timeout)),
         (
             "these two with tower-resilience",
-            peers::tower_resilience_server(false),
+            peers::tower_resilience_server(Job::TwoLayers),
         ),
-        ("these two with seatbelt", peers::seatbelt_server(false)),
+        (
+            "these two with seatbelt",
+            peers::seatbelt_server(Job::TwoLayers),
+        ),
     ]
 }
 
@@ -97,7 +116,7 @@ pub fn layers() -> Vec<(&'static str, Router)> {
     ]
 }
 
-/// A handler that is ready at once, and one that is pending once.
+/// A handler that is ready at once, one that is pending once, and one that reads a body.
 pub fn app() -> Router {
     let pending = async || {
         tokio::task::yield_now().await;
@@ -110,4 +129,5 @@ pub fn app() -> Router {
             get(async || ([(CACHE_CONTROL, "max-age=3600")], RESPONSE)),
         )
         .route("/pending", get(pending))
+        .route("/upload", put(async |_: Bytes| RESPONSE))
 }

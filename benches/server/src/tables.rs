@@ -33,17 +33,20 @@ pub struct Load {
     pub name: &'static str,
     pub path: &'static str,
     pub headers: &'static [(&'static str, &'static str)],
+    /// A request with a body is a `PUT`, so that a client may retry it. Others are a `GET`.
+    pub body: &'static [u8],
 }
 
 const PLAIN: Load = Load {
     name: "no headers",
     path: "/ready",
     headers: &[],
+    body: &[],
 };
 
-const HEADERS: Load = Load {
-    name: "ten headers",
-    path: "/ready",
+const LARGE: Load = Load {
+    name: "large request",
+    path: "/upload",
     headers: &[
         ("user-agent", "orders/1.42.0 (linux; x86_64)"),
         ("accept", "application/json"),
@@ -59,6 +62,7 @@ const HEADERS: Load = Load {
         ("x-forwarded-for", "203.0.113.7"),
         ("x-tenant", "example"),
     ],
+    body: &[b'x'; 16 * 1024],
 };
 
 /// The handler is pending once, so that the server's timers start.
@@ -66,6 +70,7 @@ const PENDING: Load = Load {
     name: "handler waits",
     path: "/pending",
     headers: &[],
+    body: &[],
 };
 
 /// A cache may store the response.
@@ -73,6 +78,7 @@ const STORED: Load = Load {
     name: "one call",
     path: "/stored",
     headers: &[],
+    body: &[],
 };
 
 pub static TABLES: [Table; 7] = [
@@ -80,14 +86,14 @@ pub static TABLES: [Table; 7] = [
         name: "client",
         side: Side::Client,
         subjects: || of_clients(clients::stacks()),
-        loads: &[PLAIN, HEADERS],
+        loads: &[PLAIN, LARGE],
         compares: true,
     },
     Table {
         name: "server",
         side: Side::Server,
         subjects: || of_servers(servers::stacks()),
-        loads: &[PLAIN, HEADERS, PENDING],
+        loads: &[PLAIN, LARGE, PENDING],
         compares: true,
     },
     Table {
@@ -108,7 +114,7 @@ pub static TABLES: [Table; 7] = [
         name: "reqwest",
         side: Side::Client,
         subjects: || of_clients(ways::reqwest()),
-        loads: &[PLAIN],
+        loads: &[PLAIN, LARGE],
         compares: true,
     },
     Table {

@@ -1,31 +1,36 @@
 //! The ways of the README, a cache hit and a balanced call, each beside other crates.
 
+use std::convert::identity;
 use std::hint::black_box;
 use std::io;
 use std::time::Duration;
 
 use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
-use http::{HeaderMap, Request, Uri};
+use http::Request;
 use http_body_util::Full;
 use http_cache_reqwest::{Cache, CacheMode, HttpCache, HttpCacheOptions, MokaManager};
 use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::stack::{ClientStack, FunctionStack, SendWith, Stack};
-use reqwest::{Client, Response, Url};
+use reqwest::{Client, RequestBuilder, Response};
 use reqwest_middleware::{ClientBuilder, Middleware};
 use reqwest_retry::RetryTransientMiddleware;
 use reqwest_retry::policies::ExponentialBackoff;
-use tower::ServiceExt;
 use tower::balance::p2c;
 use tower::buffer::Buffer;
 use tower::discover::ServiceList;
 use tower::load::{CompleteOnResponse, PeakEwmaDiscover};
+use tower::{ServiceExt, service_fn};
 
 use crate::clients::{LIMIT, MakeClient, bare, calls};
+use crate::peers;
 use crate::servers::RESPONSE;
 
-/// A `GET` of reqwest over a socket.
+/// Sets the options of reqwest's client.
+type Configure = fn(reqwest::ClientBuilder) -> reqwest::ClientBuilder;
+
+/// A request of reqwest over a socket.
 pub fn reqwest() -> Vec<(&'static str, MakeClient)> {
     let stack = || Stack::client("payments").timeout(LIMIT).build();
     let stack = || stack().expect("valid");
@@ -33,24 +38,25 @@ pub fn reqwest() -> Vec<(&'static str, MakeClient)> {
         let policy = ExponentialBackoff::builder().build_with_max_retries(2);
         RetryTransientMiddleware::new_with_policy(policy)
     };
-    let alone = |client: Client, url, headers| client.get(url).headers(headers).send();
-    let backon = move |client: Client, url: Url, headers: HeaderMap| {
-        let send = move || alone(client.clone(), url.clone(), headers.clone());
+    let alone = |client, request| RequestBuilder::from_parts(client, request).send();
+    let backon = move |client: Client, request: reqwest::Request| {
+        let send = move || alone(client.clone(), request.try_clone().expect("no stream"));
         send.retry(ExponentialBuilder::default())
     };
     vec![
-        ("reqwest alone", requests(None, |client| client, alone)),
+        ("reqwest alone", requests(identity, |client| client, alone)),
         (
             "reqwest-retry with reqwest's timeout",
-            chain(Some(LIMIT), retries()),
+            chain(|it| it.timeout(LIMIT), retries()),
         ),
-        ("reqwest-retry", chain(None, retries())),
-        ("backon", requests(None, |client| client, backon)),
+        ("reqwest-retry", chain(identity, retries())),
+        ("backon", requests(identity, |client| client, backon)),
+        ("the same job with seatbelt", reqwest_with_seatbelt()),
         ("**`send_with`**", send_with(stack().into())),
-        ("**the middleware**", chain(None, stack())),
+        ("**the middleware**", chain(identity, stack())),
         (
             "the middleware as a `ClientStack`",
-            chain(None, ClientStack::from(stack())),
+            chain(identity, ClientStack::from(stack())),
         ),
     ]
 }
@@ -69,6 +75,8 @@ pub fn local() -> Vec<(&'static str, MakeClient)> {
     };
     let erased: &FunctionStack = Box::leak(Box::new(typed().into()));
     let typed = &*Box::leak(Box::new(typed()));
+    let seatbelt = peers::seatbelt(service_fn(|()| query()), |()| Some(()), Result::is_err);
+    let seatbelt = &*Box::leak(Box::new(seatbelt));
     let cache = CacheLayer::http("catalog", CacheConfig::default()).expect("valid");
     let cached = Stack::client("catalog")
         .cache(cache.scope(|_| ""))
@@ -85,9 +93,13 @@ pub fn local() -> Vec<(&'static str, MakeClient)> {
             "backon",
             function(|| query.retry(ExponentialBuilder::default())),
         ),
+        (
+            "the same job with seatbelt",
+            function(|| seatbelt.clone().oneshot(())),
+        ),
         ("**`FunctionStack::run`**", function(|| erased.run(query))),
         ("`StackLayer::run`", function(|| typed.run(query))),
-        ("a cache hit of http-cache-reqwest", chain(None, theirs)),
+        ("a cache hit of http-cache-reqwest", chain(identity, theirs)),
         ("**a cache hit of `send_with`**", send_with(cached.into())),
     ]
 }
@@ -117,33 +129,52 @@ where
     F: Future<Output = Result<u32, E>> + Send + 'static,
 {
     let task = move || async move { assert_eq!(call().await.ok(), Some(7)) };
-    Box::new(move |_| Box::new(move |_, _| tokio::spawn(task())))
+    Box::new(move |_| Box::new(move |_| tokio::spawn(task())))
 }
 
 fn send_with(stack: ClientStack) -> MakeClient {
-    let send = |(client, stack): (Client, ClientStack), url, headers| async move {
-        client.get(url).headers(headers).send_with(&stack).await
+    let send = |(client, stack): (Client, ClientStack), request| async move {
+        let request = RequestBuilder::from_parts(client, request);
+        request.send_with(&stack).await
     };
-    requests(None, move |client| (client, stack.clone()), send)
+    requests(identity, move |client| (client, stack.clone()), send)
 }
 
-fn chain(timeout: Option<Duration>, middleware: impl Middleware) -> MakeClient {
+/// The limit for the response's body is reqwest's `read_timeout`.
+fn reqwest_with_seatbelt() -> MakeClient {
+    type Input = (Client, reqwest::Request);
+    let send = service_fn(|(client, request): Input| client.execute(request));
+    let service = peers::seatbelt(
+        send,
+        |(client, request): &Input| Some((client.clone(), request.try_clone()?)),
+        |result| {
+            !result
+                .as_ref()
+                .is_ok_and(|it: &Response| !it.status().is_server_error())
+        },
+    );
+    let service = &*Box::leak(Box::new(service));
+    let send = |client, request| service.clone().oneshot((client, request));
+    requests(|it| it.read_timeout(LIMIT), |client| client, send)
+}
+
+fn chain(configure: Configure, middleware: impl Middleware) -> MakeClient {
     let middleware: std::sync::Arc<dyn Middleware> = std::sync::Arc::new(middleware);
     let build = move |client| {
         ClientBuilder::new(client)
             .with_arc(middleware.clone())
             .build()
     };
-    requests(timeout, build, |client, url, headers| {
-        client.get(url).headers(headers).send()
+    requests(configure, build, |client, request| {
+        reqwest_middleware::RequestBuilder::from_parts(client, request).send()
     })
 }
 
 /// Gives each thread a client of reqwest, which `wrap` can put into another.
 fn requests<C, F, E>(
-    timeout: Option<Duration>,
+    configure: Configure,
     wrap: impl Fn(Client) -> C + Send + Sync + 'static,
-    send: impl Fn(C, Url, HeaderMap) -> F + Copy + Send + Sync + 'static,
+    send: impl Fn(C, reqwest::Request) -> F + Copy + Send + Sync + 'static,
 ) -> MakeClient
 where
     C: Clone + Send + 'static,
@@ -151,14 +182,16 @@ where
     E: std::fmt::Debug,
 {
     Box::new(move |_hyper| {
-        let builder = timeout
-            .into_iter()
-            .fold(Client::builder(), |it, limit| it.timeout(limit));
+        let builder = configure(Client::builder());
         let client = wrap(builder.no_proxy().build().expect("a client"));
-        Box::new(move |uri: Uri, headers| {
-            let (client, url) = (client.clone(), uri.to_string().parse().expect("valid"));
+        Box::new(move |request| {
+            let client = client.clone();
+            let mut request = reqwest::Request::try_from(request).expect("valid");
+            if request.method().is_safe() {
+                *request.body_mut() = None;
+            }
             tokio::spawn(async move {
-                let response = send(client, url, headers).await.expect("a response");
+                let response = send(client, request).await.expect("a response");
                 assert_eq!(response.status(), 200);
                 assert_eq!(response.bytes().await.expect("a body"), RESPONSE);
             })
