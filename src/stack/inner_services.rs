@@ -1,7 +1,7 @@
 //! Caches the services that one key's stack has built, one for each inner service.
 
 use std::any::Any;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::mem;
 use std::ptr;
@@ -15,7 +15,7 @@ use crate::sync::Lock;
 pub(super) struct Services {
     /// Stored outside the map, so that a client, which has one inner service, allocates no map.
     first: Option<(usize, AnyService)>,
-    others: HashMap<usize, AnyService>,
+    others: BTreeMap<usize, AnyService>,
 }
 
 type AnyService = Box<dyn Any + Send>;
