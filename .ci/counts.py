@@ -10,7 +10,8 @@
 Each case runs over a service that responds at once, and over one that is pending once. Our cases run without a
 recorder, and with the Prometheus recorder, with which docs/benchmarks.md measures the times. A case runs twice, the
 second time with twice as many calls. The difference is the cost of the calls, without the setup of the service.
-The clock is simulated, so a busy machine changes no count.
+The clock is simulated, so a busy machine changes no count. The allocator's locked operations are left out, because
+they depend on the layout of the heap.
 
 The baseline is a ceiling. More allocations, locked operations or clock reads than the baseline mean a mistake, so
 they fail. So does a rise of a tenth in instructions or in the size of the response future.
@@ -45,6 +46,7 @@ SLACK = 0.02
 PLAIN = {**os.environ, "GLIBC_TUNABLES": "glibc.cpu.hwcaps=-AVX2,-AVX,-AVX_Fast_Unaligned_Load,-ERMS,-FSRM"}
 
 ALLOCATION = re.compile(r"(malloc|calloc|realloc|posix_memalign|aligned_alloc|memalign)$")
+ALLOCATOR = re.compile(r"_int_|.*malloc")
 CLOCK = re.compile(r"clock_gettime")
 
 # The figures of each case, in the order of `COLUMNS`.
@@ -82,7 +84,8 @@ def profile(arguments: list[str]) -> list[int]:
 def read(lines: Iterable[str]) -> list[int]:
     names: dict[str, str] = {}
     calls: dict[str, int] = {}
-    callee = ""
+    caller = callee = previous = ""
+    locked_in_allocator = 0
     events: list[str] = []
     totals: list[int] = []
     for line in lines:
@@ -96,14 +99,20 @@ def read(lines: Iterable[str]) -> list[int]:
                 names[number] = name
             if called:
                 callee = number
+            else:
+                caller = number
         elif line.startswith("calls="):
             calls[callee] = calls.get(callee, 0) + int(line.split()[0].removeprefix("calls="))
+        # A line of costs has a position and its events. After `calls=`, they are the callee's.
+        elif re.match(r"[\d+*-]", line) and not previous.startswith("calls=") and ALLOCATOR.match(names[caller]):
+            locked_in_allocator += int(dict(zip(events, line.split()[1:])).get("Ge", 0))
+        previous = line
 
     def times(pattern: re.Pattern[str]) -> int:
         return sum(count for number, count in calls.items() if pattern.match(names[number]))
 
     count = dict(zip(events, totals))
-    return [count["Ir"], count.get("Ge", 0), times(ALLOCATION), times(CLOCK)]
+    return [count["Ir"], count.get("Ge", 0) - locked_in_allocator, times(ALLOCATION), times(CLOCK)]
 
 
 def measure(binary: str, case: str) -> tuple[str, list[float]]:
