@@ -13,7 +13,7 @@ use crate::generated::{Compared, FIRST_SEED, LOSS, compare, generate, run};
 const LARGE_LOSS: f64 = 10.0;
 
 /// The other scenarios with a large loss. `docs/measurements/figures.md` names their causes.
-const KNOWN_LOSSES: [u64; 4] = [2_000_627, 2_001_400, 2_001_560, 2_001_643];
+const KNOWN_LOSSES: [u64; 3] = [2_000_627, 2_001_400, 2_001_643];
 
 /// The first seed of the short form. The scenario before it takes as long as the next seven.
 const QUICK_SEED: u64 = FIRST_SEED + 1;
