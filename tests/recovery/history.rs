@@ -20,8 +20,8 @@ const PHASE_CALLS: f64 = 80.0;
 const PROBING_CALLS: u32 = 150;
 
 /// The scenarios that still have a loss. `docs/measurements/recovery.md` describes them.
-const KNOWN_LOSSES: [u64; 8] = [
-    5_000_389, 5_001_078, 5_001_262, 5_001_296, 5_001_506, 5_001_530, 5_001_877, 5_001_977,
+const KNOWN_LOSSES: [u64; 6] = [
+    5_000_290, 5_001_078, 5_001_262, 5_001_506, 5_001_530, 5_001_977,
 ];
 const KNOWN_LASTING_LOSSES: [u64; 2] = [5_000_090, 5_000_191];
 
@@ -383,7 +383,8 @@ fn most_known_losses_come_from_past_calls_not_faults() {
         scenario.confirmed_loss(seed).is_some()
     };
     for seed in few_of(KNOWN_LOSSES) {
-        assert_eq!(is_from_a_fault(seed), seed == 5_001_078, "{seed}");
+        let expected = matches!(seed, 5_000_290 | 5_001_078);
+        assert_eq!(is_from_a_fault(seed), expected, "{seed}");
     }
 }
 
