@@ -46,7 +46,8 @@ SLACK = 0.02
 PLAIN = {**os.environ, "GLIBC_TUNABLES": "glibc.cpu.hwcaps=-AVX2,-AVX,-AVX_Fast_Unaligned_Load,-ERMS,-FSRM"}
 
 ALLOCATION = re.compile(r"(malloc|calloc|realloc|posix_memalign|aligned_alloc|memalign)$")
-ALLOCATOR = re.compile(r"_int_|.*malloc")
+# The functions inside the C library's allocator, such as `_int_free` and `malloc_consolidate`.
+INSIDE_ALLOCATOR = re.compile(r"_int_|.*malloc")
 CLOCK = re.compile(r"clock_gettime")
 
 # The figures of each case, in the order of `COLUMNS`.
@@ -81,10 +82,17 @@ def profile(arguments: list[str]) -> list[int]:
             return read(lines)
 
 
+def is_own_cost(line: str, previous: str) -> bool:
+    """A line of costs begins with a position. After `calls=`, the costs are the callee's."""
+    return bool(re.match(r"[\d+*-]", line)) and not previous.startswith("calls=")
+
+
 def read(lines: Iterable[str]) -> list[int]:
     names: dict[str, str] = {}
     calls: dict[str, int] = {}
-    caller = callee = previous = ""
+    function = ""
+    callee = ""
+    previous = ""
     locked_in_allocator = 0
     events: list[str] = []
     totals: list[int] = []
@@ -100,12 +108,12 @@ def read(lines: Iterable[str]) -> list[int]:
             if called:
                 callee = number
             else:
-                caller = number
+                function = number
         elif line.startswith("calls="):
             calls[callee] = calls.get(callee, 0) + int(line.split()[0].removeprefix("calls="))
-        # A line of costs has a position and its events. After `calls=`, they are the callee's.
-        elif re.match(r"[\d+*-]", line) and not previous.startswith("calls=") and ALLOCATOR.match(names[caller]):
-            locked_in_allocator += int(dict(zip(events, line.split()[1:])).get("Ge", 0))
+        elif is_own_cost(line, previous) and INSIDE_ALLOCATOR.match(names[function]):
+            costs = dict(zip(events, line.split()[1:]))
+            locked_in_allocator += int(costs.get("Ge", 0))
         previous = line
 
     def times(pattern: re.Pattern[str]) -> int:
