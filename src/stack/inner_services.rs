@@ -15,6 +15,7 @@ use crate::sync::Lock;
 pub(super) struct Services {
     /// Stored outside the map, so that a client, which has one inner service, allocates no map.
     first: Option<(usize, AnyService)>,
+    /// Each key has this map, and an empty `BTreeMap` is half the size of an empty `HashMap`.
     others: BTreeMap<usize, AnyService>,
 }
 
