@@ -26,6 +26,7 @@ pub struct BalanceConfig {
     #[cfg_attr(feature = "serde", serde(deserialize_with = "read_weights"))]
     pub(super) weights: BTreeMap<String, u32>,
     pub(super) failover_on: Vec<u16>,
+    pub(super) shared_keys: bool,
 }
 
 impl Default for BalanceConfig {
@@ -36,6 +37,7 @@ impl Default for BalanceConfig {
             slow_start: Duration::from_secs(10),
             weights: BTreeMap::new(),
             failover_on: Vec::new(),
+            shared_keys: false,
         }
     }
 }
@@ -53,6 +55,12 @@ impl BalanceConfig {
         /// The time in which a new or recovered endpoint ramps up from a tenth of its share of the
         /// calls to its full share. Default: 10 s. Range: up to 1 h.
         pub const fn slow_start(slow_start: Duration);
+
+        /// Declares that all tiers share their idempotency keys, as regions with one database do.
+        /// A [keyed write](super#keyed-writes) then fails over as a read does. Default: `false`.
+        ///
+        /// **With two providers, this lets a payment run at both.**
+        pub const fn shared_keys(shared_keys: bool);
     }
 
     /// Overrides the [weight](super::Endpoint::weight) of the endpoint with this name. Range: up to
@@ -71,7 +79,7 @@ impl BalanceConfig {
     /// 503. Default: none. Range: HTTP statuses from 400 to 599, and gRPC codes from 1 to 16.
     ///
     /// **A POST fails over too.** List only statuses that prove that the endpoint has not run the
-    /// request.
+    /// request. A write with your own idempotency key [stays](super#keyed-writes) in its tier.
     pub fn failover_on(mut self, statuses: impl IntoIterator<Item = u16>) -> Self {
         self.failover_on = statuses.into_iter().collect();
         self

@@ -10,6 +10,7 @@ use tower::{Layer, Service};
 
 use crate::classify::{Classify, Outcome};
 use crate::error::ConfigError;
+use crate::http::write_key;
 use crate::value::Rng;
 
 use super::future::{Notes, ResponseInfo, Route, inspect};
@@ -137,12 +138,14 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
+        let write = write_key(&request);
         let (layer, (parts, body)) = (&self.layer, request.into_parts());
         let key = layer.key.as_ref().and_then(|key| key(&parts));
         let fresh = self.inner.clone();
         let ready = Through(mem::replace(&mut self.inner, fresh));
         let call = (ready, Request::from_parts(parts, body));
-        ResponseFuture::new(&layer.pool, call, layer.classify.clone(), key, &layer.rng)
+        let classify = layer.classify.clone();
+        ResponseFuture::new(&layer.pool, call, classify, key, write, &layer.rng)
     }
 }
 

@@ -111,8 +111,6 @@ pub(super) enum Sample {
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) id: u32,
-    /// The id that the endpoints of a tier share. The policy sets it with each list.
-    pub(super) group: u32,
     pub(super) listing: Listing,
     /// The hash of the name.
     pub(super) hash: u64,
@@ -154,7 +152,6 @@ impl Member {
     pub(super) fn new(id: u32, listing: Listing, state: State, now: Moment) -> Self {
         Self {
             id,
-            group: 0,
             hash: hash(listing.name.as_bytes()),
             weight: listing.weight,
             listing,
@@ -187,7 +184,6 @@ impl Member {
     /// Forgets the results of all calls.
     pub(super) fn forget_results(&mut self, state: State, now: Moment) {
         *self = Self {
-            group: self.group,
             weight: self.weight,
             in_flight: self.in_flight,
             streams: std::mem::take(&mut self.streams),

@@ -10,18 +10,17 @@
 //! | the chosen endpoint has just failed | the call tests any unconfirmed ejection |
 //! | the chosen endpoint cannot serve its calls | endpoints that are not ready get calls too |
 
-use crate::context::TriedEndpoints;
 use crate::time::Instant;
 
 use super::member::{Member, Moment};
-use super::policy::Policy;
+use super::policy::{PickRequest, Policy};
 
 impl Policy {
     /// Returns an avoided endpoint that the call should test instead of going to `chosen`.
     pub(super) fn choose_endpoint_to_test(
         &mut self,
         chosen: usize,
-        tried: TriedEndpoints,
+        request: &PickRequest,
         now: Instant,
     ) -> Option<usize> {
         let moment = self.moment(now);
@@ -48,7 +47,9 @@ impl Policy {
             let may_be_probed = it.check_state.may_be_tested() && it.probe_at() <= Some(now);
             is_untested || (is_unhealthy && may_be_probed)
         };
-        let is_free = |it: &Member| it.weight > 0 && it.in_flight == 0 && !tried.contains(it.id);
+        let is_allowed =
+            |it: &Member| request.allows(it.listing.tier) && !request.tried.contains(it.id);
+        let is_free = |it: &Member| it.weight > 0 && it.in_flight == 0 && is_allowed(it);
         let index = self
             .members
             .iter()

@@ -7,7 +7,9 @@ use std::task::{Context, Poll};
 use tower::Service;
 
 use crate::classify::{ByError, Classify, Outcome};
+use crate::context::{Ambient, CallContext, WriteKey};
 use crate::error::{ConfigError, Error};
+use crate::guess::type_names::is_http_request;
 use crate::value::{Name, Rng};
 
 use super::future::{Notes, ResponseInfo, Route, inspect};
@@ -19,15 +21,21 @@ use crate::value::hash::hash;
 ///
 /// It is always ready. A call waits until a clone of its endpoint is ready. Responses and errors
 /// are those of the endpoints. Clones share all state.
-pub struct Balance<S, K = ByError, F = NoKey> {
+///
+/// `X` is the context that reads idempotency keys. `http` and `grpc` set it to `RequestContext`.
+pub struct Balance<S, K = ByError, F = NoKey, X = Ambient> {
     pool: Arc<Pool<S>>,
     classify: K,
     key: F,
+    context: X,
     rng: Rng,
 }
 
 impl<S> Balance<S> {
     /// Creates a balancer for the service called `name`. Each error is a failure of its endpoint.
+    ///
+    /// **For HTTP and gRPC, use `http` or `grpc`,** also with your own classifier. This balancer
+    /// cannot read their requests, so it treats each as a [keyed write](super#keyed-writes).
     ///
     /// # Errors
     /// If the list is empty or has a duplicate name, or if a setting is out of range.
@@ -40,20 +48,33 @@ impl<S> Balance<S> {
             pool: Pool::new(name.into(), endpoints, config)?,
             classify: ByError,
             key: NoKey,
+            context: Ambient,
             rng: Rng::thread(),
         })
     }
 }
 
-impl<S, K, F> Balance<S, K, F> {
+impl<S, K, F, X> Balance<S, K, F, X> {
+    #[cfg(feature = "http")]
+    pub(super) fn with_context<Y>(self, context: Y) -> Balance<S, K, F, Y> {
+        Balance {
+            pool: self.pool,
+            classify: self.classify,
+            key: self.key,
+            context,
+            rng: self.rng,
+        }
+    }
+
     /// Sets the classifier, which decides which results are failures of an endpoint. It gets an
     /// error as [`Error::Inner`], like the classifier of a stack.
     #[must_use]
-    pub fn classify<N>(self, classify: N) -> Balance<S, N, F> {
+    pub fn classify<N>(self, classify: N) -> Balance<S, N, F, X> {
         Balance {
             pool: self.pool,
             classify,
             key: self.key,
+            context: self.context,
             rng: self.rng,
         }
     }
@@ -61,7 +82,7 @@ impl<S, K, F> Balance<S, K, F> {
     /// Sends requests with the same [key](super#the-order-of-a-keys-endpoints) to the same endpoint. A request
     /// without a key is balanced as usual.
     #[must_use]
-    pub fn by_key<Req, T, N>(self, key: N) -> Balance<S, K, N>
+    pub fn by_key<Req, T, N>(self, key: N) -> Balance<S, K, N, X>
     where
         N: Fn(&Req) -> Option<T>,
         T: AsRef<[u8]>,
@@ -70,6 +91,7 @@ impl<S, K, F> Balance<S, K, F> {
             pool: self.pool,
             classify: self.classify,
             key,
+            context: self.context,
             rng: self.rng,
         }
     }
@@ -96,6 +118,9 @@ impl<S, K, F> Balance<S, K, F> {
     /// Replaces the endpoints of all clones. An endpoint with a known name keeps its state, and
     /// takes the new service, tier and weight. Calls to a removed endpoint can finish.
     ///
+    /// **A tier is one service.** Give another provider another tier, or a
+    /// [keyed write](super#keyed-writes) can run at both.
+    ///
     /// # Errors
     /// If the list is empty or invalid. The old list then stays.
     pub fn replace(
@@ -111,28 +136,30 @@ impl<S, K, F> Balance<S, K, F> {
     }
 }
 
-impl<S, K: Clone, F: Clone> Clone for Balance<S, K, F> {
+impl<S, K: Clone, F: Clone, X: Clone> Clone for Balance<S, K, F, X> {
     fn clone(&self) -> Self {
         Self {
             pool: Arc::clone(&self.pool),
             classify: self.classify.clone(),
             key: self.key.clone(),
+            context: self.context.clone(),
             rng: self.rng.clone(),
         }
     }
 }
 
-impl<S, K, F> fmt::Debug for Balance<S, K, F> {
+impl<S, K, F, X> fmt::Debug for Balance<S, K, F, X> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Balance").field(&self.pool).finish()
     }
 }
 
-impl<S, Req, K, F> Service<Req> for Balance<S, K, F>
+impl<S, Req, K, F, X> Service<Req> for Balance<S, K, F, X>
 where
     S: Service<Req> + Clone,
     K: Classify<S::Response, Error<S::Error>> + Clone,
     F: KeyRule<Req>,
+    X: CallContext<Req>,
 {
     type Response = S::Response;
     type Error = S::Error;
@@ -144,7 +171,13 @@ where
 
     fn call(&mut self, request: Req) -> Self::Future {
         let (classify, key) = (self.classify.clone(), self.key.hash(&request));
-        ResponseFuture::new(&self.pool, (Direct, request), classify, key, &self.rng)
+        let write = match self.context.key_access() {
+            Some(access) => (access.of_write)(&request),
+            // A balancer from `new` cannot read an HTTP request, which may be a keyed payment.
+            None => is_http_request::<Req>().then_some(WriteKey::Given),
+        };
+        let call = (Direct, request);
+        ResponseFuture::new(&self.pool, call, classify, key, write, &self.rng)
     }
 }
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use http::{Request, Response};
 use mainstay::Rng;
-use mainstay::balance::{Balance, BalanceConfig, BalanceHandle, Endpoint};
-use mainstay::http::ByStatus;
+use mainstay::balance::{Balance, BalanceConfig, BalanceHandle, Endpoint, NoKey};
+use mainstay::http::{ByStatus, RequestContext};
 use mainstay::retry::RetryConfig;
 use mainstay::stack::{Registry, Stack};
 use mainstay::status::Health;
@@ -19,7 +19,7 @@ use tower::{BoxError, Service, ServiceExt, service_fn};
 /// The body of a request is its key, and the body of a response is the number of its endpoint.
 pub(crate) type Replica = BoxCloneSyncService<Request<String>, Response<usize>, io::Error>;
 pub(crate) type Client = BoxCloneSyncService<Request<String>, Response<usize>, BoxError>;
-pub(crate) type Pool = Balance<Replica, ByStatus>;
+pub(crate) type Pool = Balance<Replica, ByStatus, NoKey, RequestContext>;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Act {

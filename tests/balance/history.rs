@@ -11,8 +11,8 @@ use http::{Request, Response};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use mainstay::Rng;
-use mainstay::balance::{Balance, BalanceConfig, Endpoint, EndpointName};
-use mainstay::http::ByStatus;
+use mainstay::balance::{Balance, BalanceConfig, Endpoint, EndpointName, NoKey};
+use mainstay::http::{ByStatus, RequestContext};
 use mainstay::stack::Stack;
 use test_support::{MS, SECOND, runtime, seeds, short_or};
 use tokio::time::{Instant, sleep};
@@ -24,7 +24,7 @@ use crate::scenario::SplitMix;
 
 type Tokens = StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>;
 type Replica = BoxCloneSyncService<Request<String>, Response<Tokens>, io::Error>;
-type Pool = Balance<Replica, ByStatus>;
+type Pool = Balance<Replica, ByStatus, NoKey, RequestContext>;
 
 const WORKS: Act = Act::Takes(Duration::from_millis(20));
 const HOUR: Duration = Duration::from_secs(3600);

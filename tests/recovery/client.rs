@@ -6,12 +6,12 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_body_util::BodyExt as _;
-use mainstay::balance::{ActiveCheck, Balance, BalanceConfig, Endpoint};
+use mainstay::balance::{ActiveCheck, Balance, BalanceConfig, Endpoint, NoKey};
 use mainstay::breaker::{BreakerConfig, OnPushback, Window};
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::cache::{CacheConfig, CacheLayer};
 use mainstay::hedge::HedgeConfig;
-use mainstay::http::ByStatus;
+use mainstay::http::{ByStatus, RequestContext};
 use mainstay::quota::{QuotaConfig, QuotaLayer};
 use mainstay::retry::ConcurrencyBudget;
 use mainstay::stack::{Preset, Stack};
@@ -161,7 +161,7 @@ pub(crate) fn balancer(
     endpoints: Vec<Endpoint<Replica>>,
     has_checks: bool,
     run_seed: u64,
-) -> Balance<Replica, ByStatus> {
+) -> Balance<Replica, ByStatus, NoKey, RequestContext> {
     let pool = Balance::http("peer", endpoints, BalanceConfig::default()).unwrap();
     let pool = pool.rng(Rng::seeded(run_seed));
     if !has_checks {

@@ -99,7 +99,7 @@ async fn replicas<S>(
 }
 
 /// Returns the calls and the failures of each endpoint, sorted.
-fn results<S, K>(pool: &Balance<S, K>) -> Vec<(u64, u64)> {
+fn results<S, K, F, X>(pool: &Balance<S, K, F, X>) -> Vec<(u64, u64)> {
     let all = pool.handle().snapshot().into_iter();
     let mut results: Vec<_> = all.map(|it| (it.calls(), it.failures())).collect();
     results.sort_unstable();

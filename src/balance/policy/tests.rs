@@ -36,6 +36,7 @@ impl Simulation {
             let request = PickRequest {
                 key: (self.random_below(3) == 0).then(|| self.rng.bits()),
                 tried: TriedEndpoints::default(),
+                tier: None,
                 seed: self.rng.bits(),
             };
             self.policy.pick(&request, self.now).expect("I1")
@@ -88,10 +89,13 @@ impl Simulation {
             .map(|it| it.check_state.is_excluded)
             .collect();
 
-        let ticket = self
-            .policy
-            .pick(&PickRequest { key, tried, seed }, self.now);
-        let ticket = ticket.expect("I1");
+        let request = PickRequest {
+            key,
+            tried,
+            tier: None,
+            seed,
+        };
+        let ticket = self.policy.pick(&request, self.now).expect("I1");
         let member = &self.policy.members[ticket.index];
         assert!(member.weight > 0);
         let may_be_excluded = ticket.is_test && member.check_state.may_be_tested();
