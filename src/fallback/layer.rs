@@ -10,7 +10,7 @@ use crate::error::{Kind, Rejection};
 use crate::layer::{LayerControl, LayerStats, Validate, handle};
 use crate::sync::{Lock, ShardedArc, Toggle};
 use crate::telemetry::{
-    Calls, Cause, Counter, Labels, Metered, decided, fell_back, without_secrets,
+    Calls, Cause, Counter, Labels, Metered, decided, fell_back, warning, without_secrets,
 };
 use crate::time::{self, Age, Instant};
 use crate::value::Name;
@@ -31,6 +31,8 @@ pub struct FallbackLayer<A, K = ByError, R = bool> {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(super) enabled: Toggle,
+    pub(super) shared_keys: Toggle,
+    has_warned_of_key: Toggle,
     calls: Calls,
     responded: [(&'static str, Counter); 4],
     missed: [(&'static str, Counter); 2],
@@ -67,6 +69,8 @@ impl Shared {
         };
         Self {
             enabled: Toggle::new(true),
+            shared_keys: Toggle::new(false),
+            has_warned_of_key: Toggle::new(false),
             responded: ["response", "error", "rejection", "switched_off"].map(responded),
             missed: ["may_have_run", "no_answer"].map(missed),
             totals: Lock::default(),
@@ -88,6 +92,22 @@ impl Shared {
         let mut totals = self.totals.lock();
         totals.responded = totals.responded.saturating_add(1);
         totals.last_response = Some(now);
+    }
+
+    /// Counts a write that only its idempotency key keeps from the second service.
+    pub(super) fn count_held_write(&self) {
+        self.count_miss("may_have_run");
+        if !self.has_warned_of_key.is_on() {
+            self.has_warned_of_key.turn(true);
+            warning(
+                self.calls.labels(),
+                "a keyed write cannot fail over",
+                format_args!(
+                    "the first service may have run a write with this idempotency key; set \
+                    `shared_keys` if both services share their keys"
+                ),
+            );
+        }
     }
 
     pub(super) fn count_miss(&self, why: &'static str) {
@@ -194,11 +214,15 @@ impl LayerControl for FallbackHandle {
     }
 
     fn current(&self) -> FallbackConfig {
-        FallbackConfig::default().enabled(self.shared.enabled.is_on())
+        FallbackConfig {
+            enabled: self.shared.enabled.is_on(),
+            shared_keys: self.shared.shared_keys.is_on(),
+        }
     }
 
     fn apply(&self, config: FallbackConfig) {
         self.shared.enabled.turn(config.enabled);
+        self.shared.shared_keys.turn(config.shared_keys);
     }
 
     fn is_evictable(&self, _: Duration, _: Instant) -> bool {
