@@ -17,14 +17,17 @@ type End = (u16, Option<Executed>);
 const UNKNOWN: Option<Executed> = Some(Executed::Unknown);
 
 /// The steps of a keyed write, the number of its attempts, and its end.
-const CASES: [(&[Step], usize, End); 8] = [
+const CASES: [(&[Step], usize, End); 11] = [
     (&[LosesResponse, Responds(409)], 3, (409, UNKNOWN)),
     (&[Responds(502), Responds(409)], 3, (409, UNKNOWN)),
     (&[LosesResponse, Responds(409), Succeeds], 3, (200, None)),
     (&[LosesResponse, Responds(401)], 2, (401, UNKNOWN)),
+    (&[LosesResponse, Responds(403)], 2, (403, UNKNOWN)),
+    (&[LosesResponse, Responds(404)], 2, (404, UNKNOWN)),
     // A replay is the result of the first attempt.
     (&[LosesResponse, Replays(409)], 2, (409, None)),
     (&[LosesResponse, Replays(401)], 2, (401, None)),
+    (&[LosesResponse, Replays(404)], 2, (404, None)),
     // Without an earlier attempt, the status means what it says.
     (&[Responds(409)], 1, (409, None)),
     (&[Responds(401)], 1, (401, None)),
