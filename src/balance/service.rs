@@ -118,8 +118,9 @@ impl<S, K, F, X> Balance<S, K, F, X> {
     /// Replaces the endpoints of all clones. An endpoint with a known name keeps its state, and
     /// takes the new service, tier and weight. Calls to a removed endpoint can finish.
     ///
-    /// **A tier is one service.** Give another provider another tier, or a
-    /// [keyed write](super#keyed-writes) can run at both.
+    /// **A tier is one service,** so a [keyed write](super#keyed-writes) can run at each provider
+    /// that the first tier has had. No other tier gets a write with your own key. So to change the
+    /// provider, settle the open writes, and then put the new provider into the first tier.
     ///
     /// # Errors
     /// If the list is empty or invalid. The old list then stays.
