@@ -121,8 +121,8 @@ impl StackError for BoxError {
 }
 
 /// The error of a stack over a service that fails with `E`.
+// Exhaustive, because a new way to end a call is a new `Kind`, and not a third variant.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Error<E> {
     /// A layer ended the call.
     Rejected(Rejection),

@@ -145,7 +145,6 @@ impl Failed {
             mainstay::Error::Inner(Self::Status(response)) => Ok(*response),
             mainstay::Error::Inner(Self::Other(error)) => Err(error),
             mainstay::Error::Rejected(rejection) => Err(rejection.into()),
-            _ => unreachable!("an error has no other kind"),
         }
     }
 }
