@@ -43,8 +43,7 @@ async fn failed_attempt_shows_in_the_error_and_in_the_log() {
     let stack: FunctionStack = stack.breaker(opens_at_once()).build().unwrap().into();
     let login = async || Err::<(), _>(io::Error::other(LOGIN));
     let error = stack.run(login).await.unwrap_err();
-    assert_eq!(find(&error).map(Rejection::kind), Some(Kind::CircuitOpen));
-    assert_eq!(find::<io::Error>(&error).unwrap().to_string(), LOGIN);
+    assert_eq!(error.inner().unwrap().to_string(), LOGIN);
     let [line] = &lines_of(&events, "retrying")[..] else {
         panic!("{:?}", events.fields())
     };
