@@ -11,6 +11,12 @@ use crate::classify::{Declined, Failure};
 use super::key_status;
 use super::retry_after::{retry_after, wait_until};
 
+/// The headers that mark a replay: ours, and Stripe's.
+const REPLAY_MARKERS: [&str; 2] = ["idempotency-replayed", "idempotent-replayed"];
+
+/// The prefixes of the headers of a rate limit, as GitHub, Okta and early IETF drafts spell them.
+pub(super) const RATE_LIMIT_PREFIXES: [&str; 3] = ["x-ratelimit", "x-rate-limit", "ratelimit"];
+
 /// The retry advice in the headers of a response with a status of 400 or above.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Advice {
@@ -60,7 +66,7 @@ impl Advice {
 /// Returns true for a response that a server has stored under an idempotency key. Each retry would
 /// get the same response.
 pub(crate) fn is_replay(headers: &HeaderMap) -> bool {
-    text(headers, "idempotency-replayed") == Some("true")
+    (REPLAY_MARKERS.iter()).any(|name| text(headers, name) == Some("true"))
 }
 
 /// Reads the headers that give a wait in milliseconds. Such a wait is more exact than
@@ -74,18 +80,36 @@ fn wait_from_millis_headers(headers: &HeaderMap) -> Option<Duration> {
 
 /// Returns the time until a rate limit resets. Some services send that instead of a wait.
 fn implied_wait(status: u16, headers: &HeaderMap) -> Option<Duration> {
-    let reset = |name| numeric_reset(text(headers, name)?, headers);
+    let of_requests = |prefix| reset_of_exhausted_limit(prefix, headers);
     match status {
-        403 | 429 if text(headers, "x-ratelimit-remaining") == Some("0") => {
-            reset("x-ratelimit-reset-after").or_else(|| reset("x-ratelimit-reset"))
-        }
-        // If the remaining tokens are sent too, the reset is the time until a full refill, and not
-        // a wait.
-        429 if !headers.contains_key("x-ratelimit-remaining-tokens") => {
-            reset("x-ratelimit-reset-tokens").or_else(|| reset("x-rate-limit-reset-tokens"))
-        }
+        // Only GitHub's spelling, because a real 403 can also use the last request of a limit.
+        403 => of_requests("x-ratelimit"),
+        429 => (RATE_LIMIT_PREFIXES.into_iter().find_map(of_requests))
+            .or_else(|| reset_of_tokens(headers)),
         _ => None,
     }
+}
+
+/// Returns the time until the limit with this prefix resets, if no request is left.
+fn reset_of_exhausted_limit(prefix: &str, headers: &HeaderMap) -> Option<Duration> {
+    let field = |name| text(headers, &format!("{prefix}-{name}"));
+    // Okta sends a limit of 0 for too many concurrent requests. Its reset is then up to two minutes
+    // ahead, although a retry can succeed at once.
+    if field("remaining") != Some("0") || field("limit") == Some("0") {
+        return None;
+    }
+    let reset = |name| numeric_reset(field(name)?, headers);
+    reset("reset-after").or_else(|| reset("reset"))
+}
+
+fn reset_of_tokens(headers: &HeaderMap) -> Option<Duration> {
+    // If the remaining tokens are sent too, the reset is the time until a full refill, and not a
+    // wait.
+    if headers.contains_key("x-ratelimit-remaining-tokens") {
+        return None;
+    }
+    let reset = |name| numeric_reset(text(headers, name)?, headers);
+    reset("x-ratelimit-reset-tokens").or_else(|| reset("x-rate-limit-reset-tokens"))
 }
 
 /// Reads whether the service asks for a retry. If the headers disagree, `false` wins.

@@ -3,6 +3,7 @@
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue};
 
+use crate::http::advice::RATE_LIMIT_PREFIXES;
 use crate::http::connection::has_connection_option;
 
 /// Headers that are never stored: connection headers (RFC 9110 §7.6.1), the length, which is
@@ -57,16 +58,9 @@ const OMITTED_BY_DEFAULT: &[&str] = &[
     "x-xsrf-token",
 ];
 
-/// Prefixes of such headers. `access-control-` headers apply to the origin of one request.
-const OMITTED_PREFIXES: &[&str] = &[
-    "access-control-",
-    "ratelimit",
-    "x-b3-",
-    "x-datadog-",
-    "x-envoy-",
-    "x-rate-limit",
-    "x-ratelimit",
-];
+/// Prefixes of such headers, besides those of rate limits. `access-control-` headers apply to the
+/// origin of one request.
+const OMITTED_PREFIXES: &[&str] = &["access-control-", "x-b3-", "x-datadog-", "x-envoy-"];
 
 /// Selects headers. By default, all headers except those above are stored.
 #[derive(Clone, Debug, Default)]
@@ -111,7 +105,8 @@ impl StoredHeaders {
             return only.contains(name);
         }
         let begins = |prefix: &&str| text.starts_with(prefix);
-        !OMITTED_BY_DEFAULT.contains(&text) && !OMITTED_PREFIXES.iter().any(begins)
+        let mut prefixes = OMITTED_PREFIXES.iter().chain(&RATE_LIMIT_PREFIXES);
+        !OMITTED_BY_DEFAULT.contains(&text) && !prefixes.any(begins)
     }
 }
 
