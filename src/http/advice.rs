@@ -17,6 +17,10 @@ const REPLAY_MARKERS: [&str; 2] = ["idempotency-replayed", "idempotent-replayed"
 /// The prefixes of the headers of a rate limit, as GitHub, Okta and early IETF drafts spell them.
 pub(super) const RATE_LIMIT_PREFIXES: [&str; 3] = ["x-ratelimit", "x-rate-limit", "ratelimit"];
 
+/// With the last two prefixes, a reset can be the time until a token bucket is full. A longer one
+/// would end the retries, although the next token comes much earlier.
+const LONGEST_AMBIGUOUS_RESET: Duration = Duration::from_secs(20);
+
 /// The retry advice in the headers of a response with a status of 400 or above.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Advice {
@@ -84,7 +88,11 @@ fn implied_wait(status: u16, headers: &HeaderMap) -> Option<Duration> {
     match status {
         // Only GitHub's spelling, because a real 403 can also use the last request of a limit.
         403 => of_requests("x-ratelimit"),
-        429 => (RATE_LIMIT_PREFIXES.into_iter().find_map(of_requests))
+        429 => of_requests("x-ratelimit")
+            .or_else(|| {
+                let reset = RATE_LIMIT_PREFIXES.into_iter().find_map(of_requests);
+                reset.filter(|reset| *reset <= LONGEST_AMBIGUOUS_RESET)
+            })
             .or_else(|| reset_of_tokens(headers)),
         _ => None,
     }
