@@ -275,6 +275,23 @@ impl Outage {
     }
 }
 
+/// Logs an outage whose calls are too rare or too slow to open the circuit.
+pub(super) fn warn_of_quiet_outage(
+    labels: &Labels,
+    streak: u32,
+    failure: Option<&dyn fmt::Display>,
+) {
+    let last = failure.map_or_else(String::new, |it| format!("; last failure: {it}"));
+    warning(
+        labels,
+        "calls fail, but the circuit stays closed",
+        format_args!(
+            "{streak} consecutive attempts failed{last}; the window has fewer than `min_calls` \
+             results; to fail fast, use the textbook breaker with `consecutive_failures`"
+        ),
+    );
+}
+
 fn is_opened_by_handle(transition: Transition) -> bool {
     let opened = transition.opened;
     opened.is_some_and(|it| it.cause == Cause::Handle)
