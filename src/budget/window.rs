@@ -8,7 +8,7 @@
 //! # Invariants
 //! - W1: the window that ends at an allowed extra attempt has no more of them than `ratio` of the
 //!   calls that entered in it, or `floor` for each of its seconds if that is more; plus those from
-//!   the reserve.
+//!   the reserve. Refunded attempts do not count.
 //! - W2: the sums equal the sums over the slots.
 //! - W3: no operation takes longer after a long idle time.
 
@@ -89,6 +89,10 @@ impl Window {
                 .saturating_add(self.refill_interval());
         }
         Some(self.spend())
+    }
+
+    pub(super) const fn has_reserve(&self) -> bool {
+        self.config.floor > 0 && self.config.reserve > 0
     }
 
     /// Returns how many extra attempts the reserve allows at `now`. After the service asked for a

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::classify::{Failure, Pushback};
+use crate::classify::{Failure, Outcome, Pushback};
 use crate::error::ConfigError;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Lock, Padded, Sharded, is_unsharded, thread_number};
@@ -15,11 +15,19 @@ use super::{Budget, Receipt};
 /// Allows extra attempts for a share of the calls of the last seconds, or for a few a second if
 /// there are few calls.
 ///
+/// # Refunds
+/// A retry that succeeds is refunded, so random failures get their retries. There is no refund
+/// after a timeout, a 504, an [overload](Failure::overload) or a requested wait, because the retry
+/// may have displaced another call. Hedges are not refunded either.
+///
+/// **To limit all retries, set the [`reserve`](WindowedConfig::reserve) to zero.** Successes are
+/// then not refunded.
+///
 /// # Guarantee
 /// The guarantee holds for the window that ends at each extra attempt. In that window, the budget
 /// allows at most `ratio` of the calls that entered in it, or `floor` for each of its seconds if
-/// that is more. This holds for any number of threads: each decision is made and recorded under one
-/// lock.
+/// that is more. Refunded attempts do not count. This holds for any number of threads: each
+/// decision is made and recorded under one lock.
 ///
 /// Another period of that length can have more, if it begins between a burst and its retries.
 ///
@@ -83,6 +91,7 @@ impl WindowedConfig {
         /// a wait. Other calls may use a fifth of it. Default: 100.
         ///
         /// The reserve refills at `floor` a second. With a `floor` of zero there is no reserve.
+        /// Without a reserve, retries that succeed are not [refunded](WindowedBudget#refunds).
         pub const fn reserve(reserve: u32);
 
         /// How long calls and extra attempts count toward the budget. Default: 10 s. Range: at
@@ -177,11 +186,24 @@ impl Budget for WindowedBudget {
         window.update(self.entered.total(), now);
         let after_pushback = failure
             .is_some_and(|failure| matches!(failure.requested_pushback(), Pushback::After(_)));
-        window.withdraw(now, after_pushback).map(Receipt::new)
+        let slot = window.withdraw(now, after_pushback)?;
+        let is_refundable = window.has_reserve()
+            && !after_pushback
+            && failure.is_some_and(|failure| !failure.is_overload() && !failure.is_timeout());
+        // A receipt holds one number. Its lowest bit is set if a success refunds the attempt.
+        Some(Receipt::new((slot << 1) | u64::from(is_refundable)))
     }
 
     fn refund(&self, receipt: Receipt) {
-        self.window.lock().refund(receipt.note());
+        self.window.lock().refund(receipt.note() >> 1);
+    }
+
+    #[inline]
+    fn settle(&self, receipt: Option<Receipt>, outcome: Outcome) {
+        let refundable = receipt.filter(|receipt| receipt.note() & 1 == 1);
+        if let (Some(receipt), Outcome::Success) = (refundable, outcome) {
+            self.refund(receipt);
+        }
     }
 }
 
@@ -324,6 +346,35 @@ mod tests {
         assert_eq!(budget.balance(), 9);
         budget.refund(receipt);
         assert_eq!(withdraw_all(&budget), 10);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn success_is_refunded_only_after_a_plain_error() {
+        let error = Failure::transient();
+        let wait = Pushback::After(Duration::from_secs(1));
+        for (previous, outcome, balance) in [
+            (Some(error), Outcome::Success, 40),
+            (Some(error), Outcome::Failure(error), 39),
+            (Some(error), Outcome::Ignored, 39),
+            (Some(error.with_timeout()), Outcome::Success, 39),
+            (Some(error.with_pushback(wait)), Outcome::Success, 39),
+            (Some(Failure::overload()), Outcome::Success, 39),
+            (None, Outcome::Success, 39),
+        ] {
+            let budget = WindowedBudget::default();
+            // The refund must find a slot other than the first.
+            tokio::time::advance(Duration::from_secs(3)).await;
+            budget.settle(budget.withdraw(time::now(), previous), outcome);
+            assert_eq!(budget.balance(), balance, "{previous:?}, {outcome:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn success_is_not_refunded_without_a_reserve() {
+        let budget = budget(0, 1);
+        let receipt = budget.withdraw(time::now(), Some(Failure::transient()));
+        budget.settle(receipt, Outcome::Success);
+        assert_eq!(budget.balance(), 9);
     }
 
     #[test]
