@@ -63,9 +63,10 @@ impl Attempt {
         Self { is_safe, ..self }
     }
 
-    /// Returns true if a retry follows a transient failure, as long as time and budget allow it.
+    /// Returns true if calls like this one are retried after a transient failure. That includes
+    /// the last attempt, because other calls of a burst may still wait for their retries.
     pub(crate) const fn expects_retry(self) -> bool {
-        self.is_safe && !self.is_last()
+        self.is_safe && self.max > 1
     }
 }
 
