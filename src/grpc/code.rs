@@ -3,7 +3,10 @@
 use http::header::HeaderName;
 use http::{HeaderMap, StatusCode};
 
-pub(super) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+use crate::context::{Carrier, Field};
+
+const STATUS_FIELD: Field = Field::known("grpc-status");
+pub(super) const GRPC_STATUS: HeaderName = HeaderName::from_static(STATUS_FIELD.name());
 
 /// A gRPC status code, with the names and numbers of gRPC's `statuscodes.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -90,10 +93,10 @@ impl Code {
     /// *Responses*). Any other value is [`Unknown`](Self::Unknown), as `statuscodes.md` specifies
     /// for a status that cannot be parsed. So are two values that differ.
     pub fn of_metadata(metadata: &HeaderMap) -> Option<Self> {
-        let mut values = metadata.get_all(GRPC_STATUS).iter();
+        let mut values = Carrier::get_all(metadata, STATUS_FIELD);
         let value = values.next()?;
         let code = if values.all(|other| other == value) {
-            number(value.as_bytes()).map(Self::of_number)
+            number(value).map(Self::of_number)
         } else {
             None
         };
