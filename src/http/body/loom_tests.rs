@@ -116,8 +116,8 @@ fn loom_simultaneous_wakes_reach_both_readers() {
             woken
         });
         let theirs = Arc::clone(&waiters);
-        let other = loom::thread::spawn(move || theirs.wake_others(1));
-        waiters.wake_others(0);
+        let other = loom::thread::spawn(move || theirs.wake_all(Some(1)));
+        waiters.wake_all(Some(0));
         other.join().unwrap();
         assert!(woken.iter().all(|woken| woken.0.load(Ordering::SeqCst)));
     });

@@ -7,8 +7,8 @@ use crate::sync::{self, Lock};
 
 /// The wakers of all readers of one body.
 ///
-/// The live body is polled with this type as its waker. A wake-up therefore reaches every reader,
-/// no matter which reader polled last.
+/// Once a reader has waited, the live body is polled with this type as its waker. A wake-up
+/// therefore reaches every reader, no matter which reader polled last.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     wakers: Lock<Vec<(u64, Waker)>>,
@@ -43,17 +43,9 @@ impl Waiters {
         drop(removed);
     }
 
-    pub(super) fn wake_all(&self) {
-        self.wake(None);
-    }
-
-    pub(super) fn wake_others(&self, reader: u64) {
-        self.wake(Some(reader));
-    }
-
     /// Takes all wakers in one step, because two readers that wake each other at the same time must
     /// not miss a wake-up. Calls them after releasing the lock.
-    fn wake(&self, except: Option<u64>) {
+    pub(super) fn wake_all(&self, except: Option<u64>) {
         let woken = {
             let mut wakers = self.wakers.lock();
             let own = wakers.iter().position(|(id, _)| Some(*id) == except);
@@ -70,11 +62,11 @@ impl Waiters {
 
 impl Wake for Waiters {
     fn wake(self: Arc<Self>) {
-        self.wake_all();
+        self.wake_all(None);
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        self.wake_all();
+        self.wake_all(None);
     }
 }
 
@@ -105,7 +97,7 @@ mod tests {
         let woken = Arc::new(Woken::default());
         waiters.register(0, &Waker::from(Arc::new(Panics)));
         waiters.register(1, &Waker::from(Arc::clone(&woken)));
-        waiters.wake_all();
+        waiters.wake_all(None);
         assert!(*woken.0.lock());
     }
 }
