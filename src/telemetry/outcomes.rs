@@ -1,5 +1,7 @@
 //! The series `mainstay_calls_total` of a whole stack, with the label `layer="stack"`.
 
+use std::sync::Arc;
+
 use crate::classify::{Outcome, Uncounted};
 use crate::value::Name;
 
@@ -15,8 +17,13 @@ pub(super) fn calls_counter(labels: &Labels, outcome: &str) -> Counter {
 }
 
 /// The counters of a stack. A call that any of its layers has ended counts as `rejected`.
+///
+/// Each gRPC call keeps a clone until its trailers, so the counters share one reference count.
 #[derive(Clone, Debug)]
-pub(crate) struct Outcomes {
+pub(crate) struct Outcomes(Arc<Counters>);
+
+#[derive(Debug)]
+struct Counters {
     ok: Counter,
     error: Counter,
     rejected: Counter,
@@ -26,26 +33,26 @@ pub(crate) struct Outcomes {
 impl Outcomes {
     pub(crate) fn of_stack(name: Name) -> Self {
         let labels = Labels::new("stack", name);
-        Self {
+        Self(Arc::new(Counters {
             ok: calls_counter(&labels, "ok"),
             error: calls_counter(&labels, "error"),
             rejected: calls_counter(&labels, "rejected"),
             cancelled: calls_counter(&labels, "cancelled"),
-        }
+        }))
     }
 
     /// Returns true if a recorder was installed when the counters were made.
     pub(crate) fn is_recorded(&self) -> bool {
-        self.ok.is_recorded()
+        self.0.ok.is_recorded()
     }
 
     #[inline]
     pub(crate) fn count(&self, end: End) {
         let counter = match end {
-            End::Ok => &self.ok,
-            End::Rejected(_) | End::Failed(Some(Reason::Rejected(_))) => &self.rejected,
-            End::Error | End::Failed(_) => &self.error,
-            End::Cancelled | End::Panicked => &self.cancelled,
+            End::Ok => &self.0.ok,
+            End::Rejected(_) | End::Failed(Some(Reason::Rejected(_))) => &self.0.rejected,
+            End::Error | End::Failed(_) => &self.0.error,
+            End::Cancelled | End::Panicked => &self.0.cancelled,
             End::Open => return,
         };
         counter.increment(1);
