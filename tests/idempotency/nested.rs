@@ -28,7 +28,7 @@ async fn decline() -> Result<(), &'static str> {
 /// Returns the number of charges.
 async fn charges_around(mails: RunOnce<Node>) -> u32 {
     let config = IdempotencyConfig::at_most_once();
-    let payments = RunOnce::new("payments", config, MapStore::default().node()).unwrap();
+    let payments = RunOnce::single_tenant("payments", config, MapStore::default().node()).unwrap();
     let charges = Arc::new(AtomicU32::new(0));
     for _ in 0..2 {
         let (mails, charges) = (mails.clone(), Arc::clone(&charges));
@@ -47,7 +47,7 @@ async fn inner_release_keeps_the_outer_key() {
     for fault in [Fault::None, Fault::Error, Fault::Hang] {
         let node = MapStore::default().node();
         node.is_down(fault);
-        let mails = RunOnce::new("mails", runs_without_store(), node).unwrap();
+        let mails = RunOnce::single_tenant("mails", runs_without_store(), node).unwrap();
         assert_eq!(charges_around(mails).await, 1, "{fault:?}");
     }
 }
@@ -55,7 +55,7 @@ async fn inner_release_keeps_the_outer_key() {
 #[tokio::test(start_paused = true)]
 async fn release_in_an_off_layer_frees_the_outer_key() {
     let config = runs_without_store().enabled(false);
-    let mails = RunOnce::new("mails", config, MapStore::default().node()).unwrap();
+    let mails = RunOnce::single_tenant("mails", config, MapStore::default().node()).unwrap();
     assert_eq!(charges_around(mails).await, 2);
 }
 
@@ -63,8 +63,8 @@ async fn release_in_an_off_layer_frees_the_outer_key() {
 async fn function_without_its_store_sees_the_outer_claim() {
     let [up, down] = [(); 2].map(|()| MapStore::default().node());
     down.is_down(Fault::Error);
-    let outer = RunOnce::new("payments", runs_without_store(), up).unwrap();
-    let inner = RunOnce::new("mails", runs_without_store(), down).unwrap();
+    let outer = RunOnce::single_tenant("payments", runs_without_store(), up).unwrap();
+    let inner = RunOnce::single_tenant("mails", runs_without_store(), down).unwrap();
     let has_no_claim = async || Ok::<_, &str>(Execution::current().is_none());
     assert!(inner.run("alone", has_no_claim).await.unwrap());
 
@@ -80,7 +80,7 @@ async fn function_without_its_store_sees_the_outer_claim() {
 async fn key_released_without_the_store_runs_after_the_outage() {
     for fault in [Fault::Error, Fault::Hang, Fault::LoseReply] {
         let node = MapStore::default().node();
-        let orders = RunOnce::new("orders", runs_without_store(), node.clone()).unwrap();
+        let orders = RunOnce::single_tenant("orders", runs_without_store(), node.clone()).unwrap();
         node.is_down(fault);
         let declines = async || {
             release_key();
@@ -138,8 +138,8 @@ struct Payment {
 async fn duplicate_from_a_shipment(payment: Payment) -> Result<bool, Kind> {
     let config = IdempotencyConfig::at_most_once();
     let store = MapStore::default();
-    let payments = RunOnce::new("payments", config, store.node()).unwrap();
-    let shipments = RunOnce::new("shipments", config, store.node()).unwrap();
+    let payments = RunOnce::single_tenant("payments", config, store.node()).unwrap();
+    let shipments = RunOnce::single_tenant("shipments", config, store.node()).unwrap();
     let (report, result) = oneshot::channel();
     let same_payments = payments.clone();
     let ship = async move || {

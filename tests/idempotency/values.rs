@@ -25,7 +25,7 @@ use crate::map_store::MapStore;
 
 fn once(config: IdempotencyConfig) -> RunOnce<MemoryStore> {
     let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
-    RunOnce::new("test", config, store).unwrap()
+    RunOnce::single_tenant("test", config, store).unwrap()
 }
 
 fn value<T>(value: T) -> Ready<Result<T, &'static str>> {
@@ -215,7 +215,8 @@ async fn replicas_share_the_response_of_a_borrowed_key() {
     ] {
         assert_eq!(replica().oneshot(id.to_owned()).await.unwrap(), receipt);
     }
-    let function = RunOnce::new("test", IdempotencyConfig::default(), store.node()).unwrap();
+    let function =
+        RunOnce::single_tenant("test", IdempotencyConfig::default(), store.node()).unwrap();
     assert_eq!(function.run("b", never::<u32>).await.unwrap(), 44);
 }
 
@@ -231,7 +232,7 @@ async fn key_that_done_only_wrote_does_not_run_again() {
         .service_fn(|_| value(43));
     earlier.oneshot("key").await.unwrap();
 
-    let later = RunOnce::new("test", config, store.node()).unwrap();
+    let later = RunOnce::single_tenant("test", config, store.node()).unwrap();
     let duplicate = later.run("key", never::<u32>).await;
     assert_eq!(rejection(duplicate).kind(), Kind::ResultUnavailable);
 }

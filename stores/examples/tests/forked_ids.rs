@@ -118,7 +118,7 @@ async fn starts_keyed_job(redis: &Engine) -> bool {
     let connection = RedisConnection::open(&*url).await.unwrap();
     let store = RedisStore::new(connection, RedisConfig::default());
     let config = IdempotencyConfig::at_most_once().store_timeout(kit::LONG_TTL);
-    let reports = RunOnce::new("report", config, store).unwrap();
+    let reports = RunOnce::single_tenant("report", config, store).unwrap();
     let job = || {
         STARTED.notify_one();
         std::future::pending::<io::Result<()>>()

@@ -63,7 +63,7 @@ async fn duplicates_show_as_replays() -> TestResult {
     let monitor = Monitor::install();
     let tally = Tally::new();
     let store = MemoryStore::new(MemoryStoreConfig::default())?;
-    let orders = RunOnce::new("orders", IdempotencyConfig::at_least_once(), store)?;
+    let orders = RunOnce::single_tenant("orders", IdempotencyConfig::at_least_once(), store)?;
     let calls = send(50, seconds(1), async |number| {
         let key = format!("order-{}", number % 20);
         orders.run(&key, move || charge(tally)).await.unwrap();
@@ -93,7 +93,7 @@ async fn runs_after_a_lost_connection_show_as_possible_duplicates() -> TestResul
             breaks_at: Instant::now() + lifetime,
         };
         let config = IdempotencyConfig::at_least_once().store_down(StoreDown::Run);
-        RunOnce::new("orders", config, connection)
+        RunOnce::single_tenant("orders", config, connection)
     };
     let broken = instance(seconds(1))?;
     let healthy = instance(seconds(100))?;

@@ -59,7 +59,7 @@ async fn old_key_replays_and_failed_key_runs_after_the_repair() {
     let mut connection = connect(redis.server.address()).await;
     let open = |config| {
         let store = RedisStore::new(connection.clone(), config);
-        RunOnce::new("payments", IdempotencyConfig::default(), store).unwrap()
+        RunOnce::single_tenant("payments", IdempotencyConfig::default(), store).unwrap()
     };
     let (before, once) = (
         open(RedisConfig::default().allow_eviction()),
@@ -90,7 +90,7 @@ async fn store_down_run_still_uses_the_keys() {
     let store = store(&connect(redis.server.address()).await);
     let config = IdempotencyConfig::default().store_down(StoreDown::Run);
     let (once, charges) = (
-        RunOnce::new("payments", config, store).unwrap(),
+        RunOnce::single_tenant("payments", config, store).unwrap(),
         Charges::default(),
     );
     assert_eq!(charges.pay(&once, "a").await, Some(1));
@@ -124,7 +124,7 @@ async fn store_down_run_holds_the_key_of_a_running_request() {
     let store = store(&connect(redis.server.address()).await);
     while store.claim(&claim(1, 1)).await.is_ok() {}
     let config = IdempotencyConfig::default().store_down(StoreDown::Run);
-    let once = RunOnce::new("payments", config, store).unwrap();
+    let once = RunOnce::single_tenant("payments", config, store).unwrap();
 
     let duplicate = once.clone();
     let charges = Charges::default();
