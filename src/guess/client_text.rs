@@ -39,6 +39,11 @@ impl ClientText {
         self.0.contains("cookie_store: ")
     }
 
+    /// Returns true if the text omits the value of a default header.
+    pub(crate) fn has_sensitive_header(&self) -> bool {
+        self.0.contains(r#"": Sensitive"#)
+    }
+
     pub(crate) fn has_authorization(&self) -> bool {
         self.0.contains(r#""authorization": "#)
     }
@@ -92,7 +97,7 @@ mod tests {
     fn real_client_shows_its_default_headers() {
         let plain = ClientText::of(&reqwest::Client::new());
         assert!(plain.has_only_known_fields() && !plain.has_cookie_store());
-        assert!(!plain.has_authorization());
+        assert!(!plain.has_authorization() && !plain.has_sensitive_header());
 
         let (user, mut secret) = (HeaderValue::from(7), HeaderValue::from(8));
         secret.set_sensitive(true);
@@ -100,7 +105,7 @@ mod tests {
         let client = reqwest::Client::builder().default_headers(headers.into_iter().collect());
         let text = ClientText::of(&client.build().unwrap());
         assert_eq!(text.default_header(&FROM), Some(user));
-        assert!(text.has_authorization());
+        assert!(text.has_authorization() && text.has_sensitive_header());
     }
 
     #[test]

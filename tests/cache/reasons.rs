@@ -116,7 +116,7 @@ async fn headers_of_tracers_prevent_no_hit() {
 }
 
 #[tokio::test]
-async fn warning_for_a_hidden_token_states_the_limit_of_a_scope() {
+async fn warning_for_a_hidden_token_names_both_remedies() {
     let (events, server) = (Events::capture(), Server::start("max-age=3600", 9).await);
     let mut token = HeaderValue::from_static("ann");
     token.set_sensitive(true);
@@ -128,9 +128,8 @@ async fn warning_for_a_hidden_token_states_the_limit_of_a_scope() {
     let lines = events.fields();
     let warning = lines.iter().find(|it| it.contains("bypass")).unwrap();
     for advice in [
-        "bind the client with `build_with`",
-        "A scope cannot see the client's certificate or secret headers",
-        "give each such client a cache of its own",
+        "Bind the client with `build_with`",
+        "set that header on each request",
     ] {
         assert!(warning.contains(advice), "{warning}");
     }

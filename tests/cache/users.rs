@@ -144,15 +144,11 @@ async fn body_of_an_unknown_type_bypasses_the_cache() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_clients_behind_one_layer_share_only_with_a_scope() {
-    for (cache, text) in [
-        (private(), "2"),
-        (shared(), "2"),
-        (private().scope(|_| ""), "1"),
-    ] {
+async fn two_clients_behind_one_layer_share_nothing() {
+    for cache in [private(), shared(), private().scope(|_| "")] {
         let web = Web::new(cache, FRESH);
         web.get("/", "").await;
-        assert_eq!(web.second().get("/", "").await.text, text);
+        assert_eq!(web.second().get("/", "").await.text, "2");
     }
 }
 
