@@ -13,7 +13,7 @@ use super::{Jitter, RetryConfig};
 
 /// Returns the backoff with jitter for retry number `retry`, counted from 0. `previous` is the last
 /// backoff, or zero for the first retry.
-pub(super) fn with_jitter(
+pub(crate) fn with_jitter(
     config: &RetryConfig,
     retry: u32,
     overload: bool,

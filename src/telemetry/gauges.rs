@@ -19,6 +19,10 @@ pub(super) struct Value {
 }
 
 impl Value {
+    pub(super) fn get(&self) -> f64 {
+        self.number.get()
+    }
+
     /// Changes the value. [`report`](Self::report) must follow.
     pub(super) fn add(&self, by: f64) {
         self.number.add(by);

@@ -22,6 +22,7 @@ pub(crate) struct Gauge;
 impl Gauge {
     pub(crate) fn increment(&self, _by: f64) {}
     pub(crate) fn decrement(&self, _by: f64) {}
+    pub(crate) fn set(&self, _value: f64) {}
 }
 
 #[derive(Clone, Debug)]
