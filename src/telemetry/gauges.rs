@@ -19,8 +19,11 @@ pub(super) struct Value {
 }
 
 impl Value {
-    pub(super) fn get(&self) -> f64 {
-        self.number.get()
+    /// Returns the change that leads to `value`. From now on, each report sets the whole value,
+    /// because the series may still have the value of a gauge that was dropped.
+    pub(super) fn change_to(&self, value: f64) -> f64 {
+        self.was_set.turn(true);
+        value - self.number.get()
     }
 
     /// Changes the value. [`report`](Self::report) must follow.
