@@ -107,7 +107,8 @@ impl<T: Store> PeriodicJob<T> {
     /// **A job that is new to the store waits for its next period.** A run that fails, panics or
     /// times out is logged, and starts again after a pause.
     ///
-    /// This method never returns, because a leader's task that returns stops campaigning.
+    /// This method never returns, even after the term, because a leader's task that returns stops
+    /// campaigning. So use it with `Shutdown::leader` or `lead`, and not in a loop with `campaign`.
     ///
     /// # Cancel safety
     /// Dropping this future drops the run, as the end of the term does. The next leader starts it
@@ -215,7 +216,7 @@ impl<T: Store> PeriodicJob<T> {
         records::claim(key, self.schedule.period.saturating_mul(PERIODS_KEPT))
     }
 
-    /// A job with other periods is a new job, so a change of the schedule causes no extra run.
+    /// A job with other periods is a new job, so a new schedule does not run at once.
     fn key(&self) -> Hasher {
         Hasher::new("periodic job")
             .part(self.labels.name_ref().as_bytes())
