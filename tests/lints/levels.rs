@@ -37,6 +37,7 @@ const LEVELS: &[(&str, Level)] = &[
     ("test_util", Level::TestKit),
     ("grpc", Level::Adapter),
     ("http", Level::Adapter),
+    ("schedule", Level::Stack),
     ("shutdown", Level::Stack),
     ("stack", Level::Stack),
     ("status", Level::Stack),
