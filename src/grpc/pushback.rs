@@ -18,7 +18,7 @@ pub(super) const GRPC_RETRY_PUSHBACK_MS: HeaderName =
 ///
 /// | Metadata | Result |
 /// |---|---|
-/// | `idempotency-replayed: true` | [`Never`](Pushback::Never), whatever else it has: each retry gets the same status |
+/// | `idempotency-replayed: true`, or `idempotent-replayed: true` | [`Never`](Pushback::Never), whatever else it has: each retry gets the same status |
 /// | `grpc-retry-pushback-ms`: 0 to 2³¹ − 1, digits only | [`After`](Pushback::After) that many milliseconds; 0 allows an immediate retry |
 /// | `grpc-retry-pushback-ms`: negative, malformed, or more than one value | [`Never`](Pushback::Never) |
 /// | otherwise, a `google.rpc.RetryInfo` in `grpc-status-details-bin` with a delay above zero | [`After`](Pushback::After) the delay; the longest if there are several |

@@ -14,11 +14,14 @@ use super::retry_after::{retry_after, wait_until};
 /// The headers that mark a replay: ours, and Stripe's.
 const REPLAY_MARKERS: [&str; 2] = ["idempotency-replayed", "idempotent-replayed"];
 
-/// The prefixes of the headers of a rate limit, as GitHub, Okta and early IETF drafts spell them.
-pub(super) const RATE_LIMIT_PREFIXES: [&str; 3] = ["x-ratelimit", "x-rate-limit", "ratelimit"];
+const GITHUB_PREFIX: &str = "x-ratelimit";
+const OKTA_PREFIX: &str = "x-rate-limit";
+const EARLY_IETF_PREFIX: &str = "ratelimit";
 
-/// With the last two prefixes, a reset can be the time until a token bucket is full. A longer one
-/// would end the retries, although the next token comes much earlier.
+/// The prefixes of the headers of a rate limit.
+pub(super) const RATE_LIMIT_PREFIXES: [&str; 3] = [GITHUB_PREFIX, OKTA_PREFIX, EARLY_IETF_PREFIX];
+
+/// The default `max_delay` of a retry. A longer wait ends the retries.
 const LONGEST_AMBIGUOUS_RESET: Duration = Duration::from_secs(20);
 
 /// The retry advice in the headers of a response with a status of 400 or above.
@@ -70,7 +73,8 @@ impl Advice {
 /// Returns true for a response that a server has stored under an idempotency key. Each retry would
 /// get the same response.
 pub(crate) fn is_replay(headers: &HeaderMap) -> bool {
-    (REPLAY_MARKERS.iter()).any(|name| text(headers, name) == Some("true"))
+    let is_set = |name| text(headers, name) == Some("true");
+    REPLAY_MARKERS.into_iter().any(is_set)
 }
 
 /// Reads the headers that give a wait in milliseconds. Such a wait is more exact than
@@ -84,30 +88,36 @@ fn wait_from_millis_headers(headers: &HeaderMap) -> Option<Duration> {
 
 /// Returns the time until a rate limit resets. Some services send that instead of a wait.
 fn implied_wait(status: u16, headers: &HeaderMap) -> Option<Duration> {
-    let of_requests = |prefix| reset_of_exhausted_limit(prefix, headers);
     match status {
         // Only GitHub's spelling, because a real 403 can also use the last request of a limit.
-        403 => of_requests("x-ratelimit"),
-        429 => of_requests("x-ratelimit")
-            .or_else(|| {
-                let reset = RATE_LIMIT_PREFIXES.into_iter().find_map(of_requests);
-                reset.filter(|reset| *reset <= LONGEST_AMBIGUOUS_RESET)
-            })
+        403 => reset_of_requests(GITHUB_PREFIX, headers),
+        429 => reset_of_requests(GITHUB_PREFIX, headers)
+            .or_else(|| ambiguous_reset(OKTA_PREFIX, headers))
+            .or_else(|| ambiguous_reset(EARLY_IETF_PREFIX, headers))
             .or_else(|| reset_of_tokens(headers)),
         _ => None,
     }
 }
 
 /// Returns the time until the limit with this prefix resets, if no request is left.
-fn reset_of_exhausted_limit(prefix: &str, headers: &HeaderMap) -> Option<Duration> {
+fn reset_of_requests(prefix: &str, headers: &HeaderMap) -> Option<Duration> {
     let field = |name| text(headers, &format!("{prefix}-{name}"));
-    // Okta sends a limit of 0 for too many concurrent requests. Its reset is then up to two minutes
-    // ahead, although a retry can succeed at once.
-    if field("remaining") != Some("0") || field("limit") == Some("0") {
+    if field("remaining") != Some("0") {
         return None;
     }
     let reset = |name| numeric_reset(field(name)?, headers);
     reset("reset-after").or_else(|| reset("reset"))
+}
+
+/// Like [`reset_of_requests`], for a prefix whose reset is not always a wait.
+fn ambiguous_reset(prefix: &str, headers: &HeaderMap) -> Option<Duration> {
+    // Okta sends a limit of 0 for too many concurrent requests. Its reset is then up to two minutes
+    // ahead, although a retry can succeed at once.
+    if text(headers, &format!("{prefix}-limit")) == Some("0") {
+        return None;
+    }
+    // Twitch and Yii send the time until a token bucket is full. The next token comes much earlier.
+    reset_of_requests(prefix, headers).filter(|reset| *reset <= LONGEST_AMBIGUOUS_RESET)
 }
 
 fn reset_of_tokens(headers: &HeaderMap) -> Option<Duration> {
