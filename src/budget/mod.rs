@@ -7,7 +7,7 @@
 //!
 //! | Budget | Extra attempts that it allows | Clock | Use it when |
 //! |---|---|---|---|
-//! | [`WindowedBudget`] (default) | 20 % of the calls of the last 10 s, or 2 a second if that is more; and a reserve of 20, or of 100 if the service asks for a wait | yes | there is no reason for another one |
+//! | [`WindowedBudget`] (default) | 20 % of the calls of the last 10 s, or 2 a second if that is more; and a reserve of 20, or of 100 if the service asks for a wait. Most retries that succeed are [refunded](WindowedBudget#refunds) | yes | there is no reason for another one |
 //! | [`TokenBudget`] | until 500 tokens are spent; successes return them | no | you want the behaviour of the AWS SDKs |
 //! | [`ThrottleBudget`] | while failures stay below a share of the successes | no | you want the behaviour of gRPC clients |
 //! | [`ConcurrencyBudget`] | 20 % of the calls in flight, at least 3 at once | no | there are many long calls |

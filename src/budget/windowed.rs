@@ -16,12 +16,19 @@ use super::{Budget, Receipt};
 /// there are few calls.
 ///
 /// # Refunds
-/// A retry that succeeds is refunded, so random failures get their retries. There is no refund
-/// after a timeout, a 504, an [overload](Failure::overload) or a requested wait, because the retry
-/// may have displaced another call. Hedges are not refunded either.
+/// A retry that succeeds is refunded, so random failures get their retries. Hedges are not
+/// refunded. Nor is a retry that may have displaced another call, because it followed one of these:
 ///
-/// **To limit all retries, set the [`reserve`](WindowedConfig::reserve) to zero.** Successes are
-/// then not refunded.
+/// - a timeout of this crate, tower, reqwest or tonic;
+/// - the status 408 or 504, or gRPC's `DEADLINE_EXCEEDED`;
+/// - an [overload](Failure::overload), such as 429 or 503;
+/// - a [requested wait](Pushback::After), such as `Retry-After`.
+///
+/// All other failures are plain errors, including gRPC's `UNAVAILABLE` and the errors of a
+/// function. If such an error means overload, classify it as [`Failure::overload`].
+///
+/// To limit all retries, set the [`reserve`](WindowedConfig::reserve) to zero. Successes are then
+/// not refunded.
 ///
 /// # Guarantee
 /// The guarantee holds for the window that ends at each extra attempt. In that window, the budget
@@ -187,23 +194,46 @@ impl Budget for WindowedBudget {
         let after_pushback = failure
             .is_some_and(|failure| matches!(failure.requested_pushback(), Pushback::After(_)));
         let slot = window.withdraw(now, after_pushback)?;
-        let is_refundable = window.has_reserve()
-            && !after_pushback
-            && failure.is_some_and(|failure| !failure.is_overload() && !failure.is_timeout());
-        // A receipt holds one number. Its lowest bit is set if a success refunds the attempt.
-        Some(Receipt::new((slot << 1) | u64::from(is_refundable)))
+        let is_plain_error = |failure: Failure| !failure.is_overload() && !failure.is_timeout();
+        let withdrawal = Withdrawal {
+            slot,
+            refunds_success: window.has_reserve()
+                && !after_pushback
+                && failure.is_some_and(is_plain_error),
+        };
+        Some(withdrawal.receipt())
     }
 
     fn refund(&self, receipt: Receipt) {
-        self.window.lock().refund(receipt.note() >> 1);
+        self.window.lock().refund(Withdrawal::of(receipt).slot);
     }
 
     #[inline]
     fn settle(&self, receipt: Option<Receipt>, outcome: Outcome) {
-        let refundable = receipt.filter(|receipt| receipt.note() & 1 == 1);
-        if let (Some(receipt), Outcome::Success) = (refundable, outcome) {
+        let Some(receipt) = receipt else { return };
+        if outcome == Outcome::Success && Withdrawal::of(receipt).refunds_success {
             self.refund(receipt);
         }
+    }
+}
+
+/// The contents of a receipt. A receipt holds only one number, so the flag is its lowest bit.
+struct Withdrawal {
+    /// The slot of the window in which the attempt counts.
+    slot: u64,
+    refunds_success: bool,
+}
+
+impl Withdrawal {
+    const fn of(receipt: Receipt) -> Self {
+        Self {
+            slot: receipt.note() >> 1,
+            refunds_success: receipt.note() & 1 == 1,
+        }
+    }
+
+    fn receipt(self) -> Receipt {
+        Receipt::new((self.slot << 1) | u64::from(self.refunds_success))
     }
 }
 

@@ -10,7 +10,7 @@ use http::{Request, Response, StatusCode};
 use mainstay::breaker::{BreakerConfig, State};
 use mainstay::grpc::{ByCode, IdempotentMethods};
 use mainstay::http::RequestContext;
-use mainstay::retry::RetryLayer;
+use mainstay::retry::{RetryLayer, WindowedBudget};
 use mainstay::stack::{Stack, StackBuilder, TonicClient};
 use test_support::tonic_fixtures::KitClient;
 use test_support::{Body, SECOND};
@@ -93,6 +93,35 @@ async fn status_of_a_proxy_counts_as_its_code() {
         };
         assert!(is_retried(retry(&[Code::Unavailable]), GET, first()).await);
         assert!(!is_retried(retry(&[Code::Internal]), GET, first()).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_is_refunded_unless_the_service_had_too_much_work() {
+    let of_proxy = |status| {
+        let mut response = trailers_only(&[]);
+        *response.status_mut() = StatusCode::from_u16(status).unwrap();
+        response
+    };
+    for (first, is_refunded) in [
+        (status("14"), true),
+        (of_proxy(502), true),
+        (status("4"), false),
+        (status("8"), false),
+        (of_proxy(429), false),
+        (of_proxy(504), false),
+        (with_pushback("14", "10"), false),
+    ] {
+        let case = format!("{} {:?}", first.status(), first.headers());
+        let budget = Arc::new(WindowedBudget::default());
+        let before = budget.balance();
+        let layer = retry(&[
+            Code::Unavailable,
+            Code::DeadlineExceeded,
+            Code::ResourceExhausted,
+        ]);
+        assert!(is_retried(layer.budget(Arc::clone(&budget)), GET, first).await);
+        assert_eq!(budget.balance() == before, is_refunded, "{case}");
     }
 }
 

@@ -9,6 +9,7 @@ mod ignored_keys;
 mod nested;
 mod predicates;
 mod readiness;
+mod refunds;
 mod schedules;
 mod stops;
 mod telemetry;
