@@ -2,7 +2,7 @@
 
 use crate::value::Ratio;
 
-use super::config::{BreakerConfig, MIN_CALLS, OnPushback, Rule};
+use super::config::{BreakerConfig, Cancelled, MIN_CALLS, OnPushback, Rule};
 use super::half_open::PROBES_MAX;
 use super::window::Window;
 
@@ -35,6 +35,12 @@ impl BreakerConfig {
 
     pub(super) const fn is_textbook(&self) -> bool {
         matches!(self.rule, Some(Rule::Textbook))
+    }
+
+    /// Returns true if an outer timeout layer counts like the stack's own deadline. The textbook
+    /// breaker has no overdue calls, so that layer would otherwise hide every hang.
+    pub(super) fn counts_outer_timeouts(&self) -> bool {
+        self.is_textbook() && self.cancelled == Cancelled::Ignore
     }
 
     /// Returns true if old failures expire.

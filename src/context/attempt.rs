@@ -65,7 +65,7 @@ impl Attempt {
 
     /// Returns true if calls like this one are retried after a transient failure. That includes
     /// the last attempt, because other calls of a burst may still wait for their retries.
-    pub(crate) const fn expects_retry(self) -> bool {
+    pub(crate) const fn is_retryable(self) -> bool {
         self.is_safe && self.max > 1
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of the breaker's public API, on a paused clock.
 
+mod bursts;
 mod config_serde;
 mod deadlines;
 mod extra_probe;
@@ -12,6 +13,8 @@ mod low_traffic;
 mod not_ready;
 mod opening;
 mod outage_detection;
+mod outer_timeout;
+mod quiet_outage;
 mod ramp;
 mod readiness;
 mod second_outage;
