@@ -97,6 +97,12 @@ impl LayerWork {
         self.permits.finished(self.awaited).await;
     }
 
+    /// Waits for the claims that are on their way now, and for the work that they lead to.
+    pub(crate) async fn claims_finished(&self) {
+        let claims = self.permits.so_far(self.awaited);
+        self.permits.finished(claims).await;
+    }
+
     /// Returns the name and the number of unfinished executions, if there are any.
     pub(crate) fn unfinished(&self) -> Option<(Name, u32)> {
         let count = self.permits.unfinished(self.awaited);

@@ -1,0 +1,137 @@
+//! A shutdown or a drain begins while a claim is on its way. It must leave no key claimed that
+//! never ran, because the process ends when it returns.
+
+use std::time::Duration;
+
+use mainstay::idempotency::{IdempotencyConfig, RunOnce};
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
+use mainstay::stack::Registry;
+use mainstay::{Deadline, Kind};
+use test_support::{MS, SECOND, rejection};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::map_store::{Fault, MapStore, Node, Op, State};
+
+const CLAIM_TIME: Duration = Duration::from_millis(800);
+const RELEASE_TIME: Duration = Duration::from_millis(500);
+/// The store has the claim at once, or only when it responds.
+const SLOW_CLAIMS: [Fault; 2] = [Fault::SlowReply(CLAIM_TIME), Fault::Delay(CLAIM_TIME)];
+
+type Call = JoinHandle<Option<Result<(), mainstay::Error<&'static str>>>>;
+
+fn payments(claim: Fault) -> (RunOnce<Node>, MapStore) {
+    let store = MapStore::default();
+    let node = store.node();
+    node.always(Op::Claim, claim);
+    node.always(Op::Release, Fault::Delay(RELEASE_TIME));
+    let once = RunOnce::single_tenant("payments", IdempotencyConfig::at_most_once(), node);
+    (once.unwrap(), store)
+}
+
+/// Starts a payment of a second, whose caller leaves after `patience`.
+fn pay(once: &RunOnce<Node>, key: &'static str, patience: Duration) -> Call {
+    let call = once.run(key, async || {
+        sleep(SECOND).await;
+        Ok(())
+    });
+    tokio::spawn(async move { timeout(patience, call).await.ok() })
+}
+
+fn registry_of(once: &RunOnce<Node>) -> Registry {
+    let registry = Registry::new();
+    registry.add("payments", [once.handle().into()]);
+    registry
+}
+
+/// Returns the duration of the shutdown.
+async fn shut_down(registry: &Registry) -> Duration {
+    let start = Instant::now();
+    let shutdown = Shutdown::on(async {}, ShutdownConfig::default()).unwrap();
+    shutdown.registry(registry).run().await.unwrap();
+    start.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_waits_for_the_handler_of_a_slow_claim() {
+    for claim in SLOW_CLAIMS {
+        let (once, store) = payments(claim);
+        pay(&once, "a", 60 * SECOND);
+        sleep(100 * MS).await;
+        assert_eq!(shut_down(&Registry::new()).await, 1700 * MS);
+        assert!(matches!(store.only().state, State::Done(_)), "{claim:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_waits_for_the_release_if_the_caller_leaves() {
+    for claim in SLOW_CLAIMS {
+        for patience in [50 * MS, 400 * MS] {
+            let (once, store) = payments(claim);
+            pay(&once, "a", patience);
+            sleep(100 * MS).await;
+            assert_eq!(shut_down(&Registry::new()).await, 1200 * MS);
+            assert!(store.entries().is_empty(), "{claim:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn release_that_starts_in_the_last_wait_is_awaited() {
+    let (once, store) = payments(Fault::SlowReply(CLAIM_TIME));
+    pay(&once, "ends the first wait at 1.8 s", 60 * SECOND);
+    sleep(SECOND).await;
+    let late_caller = async {
+        sleep(700 * MS).await;
+        pay(&once, "left at 2 s", 300 * MS);
+    };
+    let registry = Registry::new();
+    tokio::join!(shut_down(&registry), late_caller);
+    assert!(matches!(store.only().state, State::Done(_)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn registered_layer_releases_a_slow_claim_before_the_end() {
+    for claim in SLOW_CLAIMS {
+        let (once, store) = payments(claim);
+        let registry = registry_of(&once);
+        let call = pay(&once, "a", 60 * SECOND);
+        sleep(100 * MS).await;
+        assert_eq!(shut_down(&registry).await, 1200 * MS);
+        assert!(store.entries().is_empty(), "{claim:?}");
+        let result = call.await.unwrap().unwrap();
+        assert_eq!(rejection(result).kind(), Kind::ShuttingDown);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_waits_for_the_release_of_a_slow_claim() {
+    for claim in SLOW_CLAIMS {
+        let (once, store) = payments(claim);
+        pay(&once, "a", 60 * SECOND);
+        sleep(100 * MS).await;
+        let start = Instant::now();
+        assert_eq!(once.handle().drain(Deadline::NEVER).await, 0);
+        assert_eq!(start.elapsed(), 1200 * MS);
+        assert!(store.entries().is_empty(), "{claim:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn endless_claims_do_not_prolong_the_shutdown() {
+    for is_registered in [false, true] {
+        let (once, _) = payments(Fault::SlowReply(CLAIM_TIME));
+        let registry = is_registered.then(|| registry_of(&once));
+        pay(&once, "replayed", 60 * SECOND).await.unwrap();
+        let caller = tokio::spawn(async move {
+            loop {
+                pay(&once, "replayed", 60 * SECOND);
+                sleep(100 * MS).await;
+            }
+        });
+        sleep(SECOND).await;
+        let time = shut_down(&registry.unwrap_or_default()).await;
+        assert!(time <= 3 * CLAIM_TIME, "{time:?}");
+        caller.abort();
+    }
+}
