@@ -19,6 +19,7 @@ use super::{ByKey, Cache, CacheConfig, CacheHandle, Storage, Store, StoreOf};
 /// Creates [`Cache`] services.
 ///
 /// The services of one layer and of its clones share their store, their fetches and their limits.
+/// With HTTP, each service still has its own responses, so create a service once and clone it.
 #[derive(Clone)]
 pub struct CacheLayer<R: Storage, K = ByError> {
     pub(crate) rules: R,

@@ -15,6 +15,7 @@ mod random_users;
 mod reasons;
 mod redirects;
 mod rfc;
+mod services;
 mod site;
 mod users;
 mod web;

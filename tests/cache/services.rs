@@ -1,0 +1,124 @@
+//! A cache with a scope, and two clients whose credentials no request shows.
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::routing::get;
+use http::HeaderValue;
+use http_body_util::BodyExt as _;
+use hyper_util::client::legacy::Client as HyperClient;
+use hyper_util::rt::TokioExecutor;
+use mainstay::cache::CacheStatus;
+use mainstay::http::{ReqwestService, route};
+use mainstay::stack::{BuildWith as _, SendWith as _, Stack};
+use reqwest::Client;
+use reqwest_middleware::ClientBuilder;
+use tower::ServiceExt as _;
+use tower::util::BoxCloneSyncService;
+
+use crate::clients::{Server, client, scoped, stack_with};
+use crate::web::{FRESH, HttpCache, config, headers, http};
+
+const PRIVATE: &str = "private, max-age=3600";
+
+fn caches() -> [HttpCache; 2] {
+    [scoped(http(config())), scoped(http(config()).shared())]
+}
+
+fn client_of(user: &'static str, is_sensitive: bool) -> Client {
+    let mut key = HeaderValue::from_static(user);
+    key.set_sensitive(is_sensitive);
+    client(Some(key))
+}
+
+async fn text(body: impl http_body::Body<Error: std::fmt::Debug>) -> String {
+    let bytes = body.collect().await.unwrap().to_bytes();
+    String::from_utf8(bytes.into()).unwrap()
+}
+
+#[tokio::test]
+async fn each_reqwest_service_has_its_own_hits() {
+    for is_sensitive in [false, true] {
+        let server = Server::start(PRIVATE, 9).await;
+        let stack = Stack::client("catalog").cache(scoped(http(config())));
+        let stack = stack.build().unwrap();
+        let [ann, bob] = ["ann", "bob"].map(|user| {
+            let transport = ReqwestService::new(client_of(user, is_sensitive));
+            stack.clone().service(transport)
+        });
+        for (service, page) in [(&ann, "1ann"), (&bob, "2bob")].repeat(2) {
+            let request = Request::get(&server.url).body("").unwrap();
+            let response = service.clone().oneshot(request).await.unwrap();
+            assert_eq!(text(response.into_body()).await, page);
+        }
+    }
+}
+
+#[tokio::test]
+async fn each_client_of_build_with_has_its_own_hits() {
+    let server = Server::start(PRIVATE, 9).await;
+    let stack = stack_with(scoped(http(config())));
+    let [ann, bob] = ["ann", "bob"]
+        .map(|user| ClientBuilder::new(client_of(user, true)).build_with(stack.clone(), |it| it));
+    for (client, page) in [(&ann, "1ann"), (&bob, "2bob")].repeat(2) {
+        let response = client.get(&server.url).send().await.unwrap();
+        assert_eq!(response.text().await.unwrap(), page);
+    }
+}
+
+#[tokio::test]
+async fn concurrent_secret_clients_share_no_fetch() {
+    for cache in caches() {
+        let (server, stack) = (Server::start("max-age=3600", 9).await, stack_with(cache));
+        let page = async |user| {
+            let request = client_of(user, true).get(&server.url);
+            let response = request.send_with(&stack).await.unwrap();
+            response.text().await.unwrap()
+        };
+        let (ann, bob) = tokio::join!(page("ann"), page("bob"));
+        assert_eq!((&ann[1..], &bob[1..]), ("ann", "bob"));
+    }
+}
+
+/// The forwarded request still has the extensions of axum's router.
+#[tokio::test]
+async fn gateway_keeps_the_services_of_its_accounts_apart() {
+    for cache in caches() {
+        let server = Server::start("max-age=3600", 9).await;
+        let stack = Stack::client("catalog").replay_bodies().cache(cache);
+        let stack = stack.build().unwrap();
+        let [ann, bob] = ["ann", "bob"].map(|user| {
+            let transport = HyperClient::builder(TokioExecutor::new()).build_http();
+            let signed = transport.map_request(move |mut request: http::Request<_>| {
+                let key = HeaderValue::from_static(user);
+                request.headers_mut().insert("x-api-key", key);
+                request
+            });
+            let service = BoxCloneSyncService::new(stack.clone().service(signed));
+            let url = server.url.clone();
+            Router::new().fallback(move |mut request: Request| async move {
+                *request.uri_mut() = url.parse().unwrap();
+                service.oneshot(request).await.unwrap().map(Body::new)
+            })
+        });
+        for (gateway, page) in [(&ann, "1ann"), (&bob, "2bob")].repeat(2) {
+            let request = Request::get("/page").body(Body::empty()).unwrap();
+            let response = gateway.clone().oneshot(request).await.unwrap();
+            assert_eq!(text(response.into_body()).await, page);
+        }
+    }
+}
+
+/// Without `with_state`, axum creates the route's service again for each of these requests.
+#[tokio::test(start_paused = true)]
+async fn route_keeps_its_hits_although_axum_creates_it_again() {
+    for url in ["/page", "https://shop.test/page"] {
+        let page = get(async || (headers(FRESH), "page"));
+        let app = Router::new().route("/page", page.layer(route(scoped(http(config())))));
+        for expected in [CacheStatus::Miss, CacheStatus::Hit] {
+            let request = Request::get(url).body(Body::empty()).unwrap();
+            let response = app.clone().oneshot(request).await.unwrap();
+            assert_eq!(response.extensions().get(), Some(&expected), "{url}");
+        }
+    }
+}
