@@ -513,6 +513,7 @@ step_consumers() {
 step_dashboard() {
     need_programs prometheus
     need promtool promtool
+    promtool test rules tests/schedule/alert/cases.yml
     check_package dashboard
 }
 

@@ -4,6 +4,7 @@
 
 mod exchanges;
 mod hashes;
+mod jobs;
 mod prefixes;
 mod rejections;
 #[cfg(unix)]

@@ -1,0 +1,21 @@
+//! Periodic jobs, on the paused clock.
+#![cfg(feature = "full")]
+
+mod closures;
+mod election;
+mod failures;
+mod metric;
+mod periods;
+mod process;
+mod records;
+mod replicas;
+mod settings;
+mod terms;
+
+use std::time::Duration;
+
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(60 * 60);
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+const PAGE: &str = include_str!("../../docs/scheduled-jobs.md");

@@ -1,0 +1,147 @@
+//! A store of records that fails, or loses its data.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use mainstay::idempotency::{
+    Claim, Claimed, Fenced, MemoryStore, MemoryStoreConfig, Store, StoreKey, Stored,
+};
+use mainstay::schedule::Schedule;
+use test_support::{Events, Manner, SECOND};
+use tower::BoxError;
+
+use crate::MINUTE;
+use crate::process::{Calendar, succeed, succeed_after};
+
+const SCHEDULE: Schedule = Schedule::every(Duration::from_secs(600));
+
+/// A store with one outage.
+#[derive(Clone)]
+struct Faulty {
+    calendar: Calendar,
+    outage: Range<Duration>,
+    manner: Manner,
+    before: MemoryStore,
+    after: MemoryStore,
+}
+
+impl Faulty {
+    fn new(calendar: Calendar, outage: Range<Duration>, manner: Manner) -> Self {
+        let store = MemoryStore::default();
+        Self {
+            calendar,
+            outage,
+            manner,
+            before: store.clone(),
+            after: store,
+        }
+    }
+
+    async fn connect(&self) -> Result<&MemoryStore, BoxError> {
+        match self.calendar.elapsed() {
+            now if now < self.outage.start => Ok(&self.before),
+            now if now >= self.outage.end => Ok(&self.after),
+            _ => Err(self.manner.fail(SECOND).await.into()),
+        }
+    }
+
+    /// Returns the minutes in which runs of one minute started.
+    async fn starts(&self) -> Vec<u64> {
+        let job = self.calendar.job(SCHEDULE, self);
+        let work = |_| succeed_after(MINUTE);
+        let starts = self.calendar.run(job, 35 * MINUTE, work).await;
+        starts.iter().map(|start| start.as_secs() / 60).collect()
+    }
+}
+
+impl Store for Faulty {
+    type Error = BoxError;
+
+    async fn claim(&self, claim: &Claim) -> Result<Claimed, BoxError> {
+        let store = self.connect().await?;
+        Ok(store.claim(claim).await?)
+    }
+
+    async fn finish(&self, claim: &Claim, result: Stored) -> Result<Fenced, BoxError> {
+        let store = self.connect().await?;
+        Ok(store.finish(claim, result).await?)
+    }
+
+    async fn renew(&self, _: &Claim) -> Result<Fenced, BoxError> {
+        unreachable!("a job has no lease in its store")
+    }
+
+    async fn release(&self, _: &Claim) -> Result<Fenced, BoxError> {
+        unreachable!("a job has no lease in its store")
+    }
+
+    async fn purge(&self, _: &StoreKey) -> Result<bool, BoxError> {
+        unreachable!("a job deletes no record")
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_is_not_repeated_while_its_record_fails() {
+    for manner in Manner::ALL {
+        let events = Events::capture();
+        let store = Faulty::new(Calendar::new(), 630 * SECOND..18 * MINUTE, manner);
+        assert_eq!(store.starts().await, [0, 10, 20, 30], "{manner:?}");
+        assert_eq!(events.warnings_with("the store failed").len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn run_waits_for_a_store_that_is_down() {
+    for manner in Manner::ALL {
+        let store = Faulty::new(Calendar::new(), 9 * MINUTE..14 * MINUTE, manner);
+        assert_eq!(store.starts().await, [0, 14, 20, 30], "{manner:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn period_within_an_outage_is_skipped_with_a_warning() {
+    for manner in Manner::ALL {
+        let events = Events::capture();
+        let store = Faulty::new(Calendar::new(), 9 * MINUTE..22 * MINUTE, manner);
+        assert_eq!(store.starts().await, [0, 22, 30], "{manner:?}");
+        assert_eq!(events.warnings_with("without a complete run").len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn data_loss_during_a_run_repeats_and_skips_nothing() {
+    let calendar = Calendar::new();
+    let store = Faulty {
+        after: MemoryStore::default(),
+        ..Faulty::new(calendar, 610 * SECOND..620 * SECOND, Manner::Refuses)
+    };
+    let work = |_| succeed_after(MINUTE);
+    let first = calendar.run(calendar.job(SCHEDULE, &store), 12 * MINUTE, work);
+    assert_eq!(first.await, [Duration::ZERO, 10 * MINUTE]);
+    assert_eq!(store.starts().await, [20, 30]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_expire_after_100_periods() {
+    let (calendar, store) = (Calendar::new(), MemoryStore::default());
+    let schedule = Schedule::every(MINUTE);
+    calendar
+        .run(calendar.job(schedule, &store), SECOND, succeed)
+        .await;
+    let start = calendar.now();
+    for (time, runs) in [(99 * MINUTE, 0), (101 * MINUTE, 1)] {
+        calendar.until(time).await;
+        let behind = calendar.job(schedule, &store).clock(move || start);
+        let starts = calendar.run(behind, time + SECOND, succeed).await;
+        assert_eq!(starts.len(), runs, "{time:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_store_starts_no_run_and_logs_a_warning() {
+    let (calendar, events) = (Calendar::new(), Events::capture());
+    let store = MemoryStore::new(MemoryStoreConfig::default().records(1)).unwrap();
+    let starts = calendar.run(calendar.job(SCHEDULE, &store), 15 * MINUTE, succeed);
+    assert_eq!(starts.await, [Duration::ZERO]);
+    assert_eq!(events.warnings_with("the store failed").len(), 1);
+}
