@@ -67,7 +67,10 @@ impl<T: Store> PeriodicJob<T> {
     /// With `chrono` and `chrono-tz`, the clock of Berlin is
     /// `|| Utc::now().with_timezone(&Berlin).naive_local().and_utc().into()`. A nightly job then
     /// also runs once on the nights when the clocks change. An hourly job would skip the hour that
-    /// repeats, so leave it in UTC. The period's start is a local time too.
+    /// repeats, so leave it in UTC.
+    ///
+    /// The period's start is then a local time too. To skip a late start, compare it with this
+    /// clock, and not with `elapsed`.
     pub fn clock(mut self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
         self.clock = Arc::new(now);
         self
