@@ -26,7 +26,9 @@ pub struct BalanceConfig {
     #[cfg_attr(feature = "serde", serde(deserialize_with = "read_weights"))]
     pub(super) weights: BTreeMap<String, u32>,
     pub(super) failover_on: Vec<u16>,
-    pub(super) shared_keys: bool,
+    /// `None` until the user has decided.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub(super) shared_keys: Option<bool>,
 }
 
 impl Default for BalanceConfig {
@@ -37,7 +39,7 @@ impl Default for BalanceConfig {
             slow_start: Duration::from_secs(10),
             weights: BTreeMap::new(),
             failover_on: Vec::new(),
-            shared_keys: false,
+            shared_keys: None,
         }
     }
 }
@@ -56,11 +58,12 @@ impl BalanceConfig {
         /// calls to its full share. Default: 10 s. Range: up to 1 h.
         pub const fn slow_start(slow_start: Duration);
 
-        /// Declares that all tiers share their idempotency keys, as regions with one database do.
-        /// A [keyed write](super#keyed-writes) then fails over as a read does. Default: `false`.
+        /// Declares whether all tiers share their idempotency keys, as regions with one database
+        /// do. With `true`, a [keyed write](super#keyed-writes) fails over as a read does.
+        /// Default: `false`, with a warning at the first such write.
         ///
-        /// **With two providers, this lets a payment run at both.**
-        pub const fn shared_keys(shared_keys: bool);
+        /// **With two providers, `true` lets a payment run at both.**
+        pub const fn shared_keys(shared_keys: bool) = Some;
     }
 
     /// Overrides the [weight](super::Endpoint::weight) of the endpoint with this name. Range: up to

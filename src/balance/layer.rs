@@ -10,11 +10,11 @@ use tower::{Layer, Service};
 
 use crate::classify::{Classify, Outcome};
 use crate::error::ConfigError;
-use crate::http::write_key;
 use crate::value::Rng;
 
 use super::future::{Notes, ResponseInfo, Route, inspect};
 use super::pool::Pool;
+use super::protocols::write_key;
 use super::{ActiveCheck, BalanceHandle, BaseUrl, Endpoint, ResponseFuture, Via};
 use crate::value::hash::hash;
 

@@ -118,9 +118,13 @@ impl<S, K, F, X> Balance<S, K, F, X> {
     /// Replaces the endpoints of all clones. An endpoint with a known name keeps its state, and
     /// takes the new service, tier and weight. Calls to a removed endpoint can finish.
     ///
-    /// **A tier is one service,** so a [keyed write](super#keyed-writes) can run at each provider
-    /// that the first tier has had. No other tier gets a write with your own key. So to change the
-    /// provider, settle the open writes, and then put the new provider into the first tier.
+    /// The first tier gets all [writes with your own key](super#keyed-writes). The balancer cannot
+    /// see which provider an endpoint belongs to, so **such a write can run twice** in two cases:
+    ///
+    /// - You put another provider into tier 0. A running write follows it there, and so does a
+    ///   later call with the same key. Settle the open writes before you change the provider.
+    /// - A process starts with a list that lacks tier 0. It uses the next tier as its first. Keep
+    ///   tier 0 in the list while its endpoints are down.
     ///
     /// # Errors
     /// If the list is empty or invalid. The old list then stays.

@@ -8,7 +8,7 @@ use crate::classify::ByError;
 use crate::context::Degraded;
 use crate::error::{Kind, Rejection};
 use crate::layer::{LayerControl, LayerStats, Validate, handle};
-use crate::sync::{Lock, ShardedArc, Toggle};
+use crate::sync::{Lock, Settings, ShardedArc, Toggle};
 use crate::telemetry::{
     Calls, Cause, Counter, Labels, Metered, decided, fell_back, warning, without_secrets,
 };
@@ -31,7 +31,7 @@ pub struct FallbackLayer<A, K = ByError, R = bool> {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(super) enabled: Toggle,
-    pub(super) shared_keys: Toggle,
+    shared_keys: Settings<Option<bool>>,
     has_warned_of_key: Toggle,
     calls: Calls,
     responded: [(&'static str, Counter); 4],
@@ -69,7 +69,7 @@ impl Shared {
         };
         Self {
             enabled: Toggle::new(true),
-            shared_keys: Toggle::new(false),
+            shared_keys: Settings::new(None),
             has_warned_of_key: Toggle::new(false),
             responded: ["response", "error", "rejection", "switched_off"].map(responded),
             missed: ["may_have_run", "no_answer"].map(missed),
@@ -94,20 +94,22 @@ impl Shared {
         totals.last_response = Some(now);
     }
 
-    /// Counts a write that only its idempotency key keeps from the second service.
-    pub(super) fn count_held_write(&self) {
-        self.count_miss("may_have_run");
-        if !self.has_warned_of_key.is_on() {
-            self.has_warned_of_key.turn(true);
+    /// Returns true if the second service may get a keyed write. Warns once if the user has not
+    /// decided, because a healthy day shows no other sign of the default.
+    pub(super) fn shares_keys(&self) -> bool {
+        let setting = **self.shared_keys.get();
+        if setting.is_none() && self.has_warned_of_key.turn_on_first() {
             warning(
                 self.calls.labels(),
-                "a keyed write cannot fail over",
+                "a keyed write will not fail over",
                 format_args!(
-                    "the first service may have run a write with this idempotency key; set \
-                    `shared_keys` if both services share their keys"
+                    "a write with your own idempotency key never goes to the second service, and \
+                    fails while the first is down. Set `shared_keys` to true if both services \
+                    share their keys, and otherwise to false"
                 ),
             );
         }
+        setting == Some(true)
     }
 
     pub(super) fn count_miss(&self, why: &'static str) {
@@ -216,13 +218,13 @@ impl LayerControl for FallbackHandle {
     fn current(&self) -> FallbackConfig {
         FallbackConfig {
             enabled: self.shared.enabled.is_on(),
-            shared_keys: self.shared.shared_keys.is_on(),
+            shared_keys: **self.shared.shared_keys.get(),
         }
     }
 
     fn apply(&self, config: FallbackConfig) {
         self.shared.enabled.turn(config.enabled);
-        self.shared.shared_keys.turn(config.shared_keys);
+        self.shared.shared_keys.set(config.shared_keys);
     }
 
     fn is_evictable(&self, _: Duration, _: Instant) -> bool {

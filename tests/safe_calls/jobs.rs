@@ -8,10 +8,10 @@ use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use mainstay::grpc::ByCode;
 use mainstay::retry::RetryConfig;
 use mainstay::stack::{CallError, FunctionStack, Outage as _, Stack};
-use mainstay::{Classify as _, Executed, Kind, Outcome, Rejection};
+use mainstay::{Classify as _, Executed, Outcome};
 use tower::ServiceExt as _;
 
-use crate::backend::Step::{LosesResponse, Refuses, Resets, Responds, Succeeds};
+use crate::backend::Step::{LosesResponse, Refuses, Replays, Resets, Responds, Succeeds};
 use crate::backend::{Backend, Call, READ, Step, WRITE, WRITE_PATH, keyed};
 use crate::clients::{Client, Transport, client, http_stack, reads, status_of, transport};
 
@@ -68,10 +68,10 @@ async fn retry_of_a_job_stays_in_the_tier_of_its_write() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn read_and_write_that_did_not_run_fail_over_in_a_job() {
+async fn read_and_unkeyed_write_fail_over_in_a_job() {
     for (request, step, runs) in [
         (READ.http(), Resets, [1, 1]),
-        (keyed(WRITE.http()), Refuses, [0, 1]),
+        (WRITE.http(), Refuses, [0, 1]),
     ] {
         let service = Service::new(&[step]);
         job(&[&service], request).await.unwrap();
@@ -90,14 +90,29 @@ async fn writes_at_four_balancers_each_stay_in_their_tier() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn job_with_writes_at_five_balancers_is_not_repeated() {
+async fn job_with_writes_at_five_balancers_completes() {
     let healthy = [(); 4].map(|()| Service::new(&[Succeeds]));
-    let last = Service::new(&[LosesResponse]);
+    let last = Service::new(&[LosesResponse, Succeeds]);
     let services: Vec<_> = healthy.iter().chain([&last]).collect();
-    let error = job(&services, keyed(WRITE.http())).await.unwrap_err();
-    let kind = error.rejection().map(Rejection::kind);
-    assert_eq!(kind, Some(Kind::OutcomeUnknown));
-    assert_eq!(last.runs(), [1, 0]);
+    job(&services, keyed(WRITE.http())).await.unwrap();
+    assert_eq!(last.runs(), [2, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_first_request_of_a_retry_avoids_a_success() {
+    let (service, is_retry) = (Service::new(&[Succeeds]), AtomicBool::new(false));
+    let steps = async || {
+        for id in 0..20 {
+            status_of(&service.client, Call::read(id).http()).await;
+        }
+        let is_retry = is_retry.swap(true, Relaxed);
+        is_retry
+            .then_some(())
+            .ok_or(io::Error::other("another step has failed"))
+    };
+    let job = FunctionStack::from(Stack::plain_client("job").retry(2).build().unwrap());
+    job.run(steps).await.unwrap();
+    assert_eq!(service.runs(), [39, 1]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,6 +122,9 @@ async fn conflict_is_unknown_only_in_a_retry_of_the_job() {
         (&[Responds(409)][..], None),
         (&[LosesResponse, Responds(409)], Some(Executed::Unknown)),
         (&[LosesResponse, Responds(401)], Some(Executed::Unknown)),
+        (&[LosesResponse, Responds(403)], Some(Executed::Unknown)),
+        (&[LosesResponse, Responds(404)], Some(Executed::Unknown)),
+        (&[LosesResponse, Replays(404)], None),
     ] {
         let client = client(http_stack(), transport(&Backend::new(steps)));
         let write = || client.clone().oneshot(keyed(WRITE.http()));
@@ -145,7 +163,7 @@ async fn retry_of_a_long_job_still_ejects_a_broken_replica() {
         let list = list.into_iter().chain(standby);
         let pool = Balance::http("till", list, BalanceConfig::default()).unwrap();
         let writes = client(http_stack(), Transport::new(pool));
-        let (other, is_retry) = (Service::new(&[Succeeds]), AtomicBool::new(false));
+        let is_retry = AtomicBool::new(false);
         let steps = async || {
             if is_retry.swap(true, Relaxed) {
                 for id in 0..300 {
@@ -153,8 +171,7 @@ async fn retry_of_a_long_job_still_ejects_a_broken_replica() {
                 }
                 return Ok(());
             }
-            status_of(&writes, keyed(WRITE.http())).await;
-            status_of(&other.client, READ.http()).await;
+            while status_of(&writes, keyed(WRITE.http())).await != Some(200) {}
             Err(io::Error::other("another step has failed"))
         };
         let job = FunctionStack::from(Stack::plain_client("job").retry(2).build().unwrap());

@@ -11,6 +11,7 @@ mod disabled_breakers;
 mod duplicates;
 mod fallbacks;
 mod generated;
+mod held_writes;
 mod history;
 mod jobs;
 mod law;

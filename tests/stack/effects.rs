@@ -55,6 +55,8 @@ balance.max_ejection            ejection_doubles_up_to_its_maximum              
 balance.slow_start              share_of_a_new_endpoint_grows_during_the_slow_start         "5s"
 balance.weights                 weights_change_with_the_settings_file                       { "a.test" = 5 }
 balance.failover_on             listed_status_moves_a_post_and_ejects_its_endpoint          [402]
+balance.shared_keys             shared_keys_lets_a_keyed_write_fail_over                    true
+fallback.shared_keys            shared_keys_gives_a_keyed_write_to_the_second_service       true
 fallback.enabled                fallback_that_is_off_leaves_the_failure                     false
 switch.on                       switch_follows_each_form_in_the_file                        false
 switch.share                    switch_follows_each_form_in_the_file                        "10%"

@@ -31,8 +31,9 @@ const SCHEMA: &str = include_str!("../../docs/stacks.schema.json");
 const FORMER: [&str; 5] = ["base", "delay_max", "elapsed_max", "volume_min", "wait_max"];
 
 /// Settings without a fixed default. Their values in the sample are only examples.
-pub(crate) const UNSET: [&str; 6] = [
+pub(crate) const UNSET: [&str; 7] = [
     "retry_timeouts",
+    "shared_keys",
     "open_max",
     "rule",
     "forget_failures",

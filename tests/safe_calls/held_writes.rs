@@ -1,0 +1,302 @@
+//! A write with the user's key fails while its service is down, and the user is warned beforehand.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use http::Request;
+use mainstay::balance::{Balance, BalanceConfig, BalanceLayer, Endpoint};
+use mainstay::fallback::{self, FallbackConfig};
+use mainstay::replay::ByClone;
+use mainstay::stack::{FunctionStack, Registry};
+use mainstay::{Executed, Kind};
+use test_support::{Events, MS, SECOND, rejection};
+use tokio::time::{Instant, sleep};
+use tower::{ServiceExt as _, service_fn};
+
+use crate::backend::Step::{Hangs, LosesResponse, Refuses, Responds, Succeeds};
+use crate::backend::{Backend, Call, READ, Step, WRITE, keyed};
+use crate::clients::{
+    Client, Transport, boxed, client, hedged_client, http_stack, plain_stack, status_of, transport,
+};
+
+const UNDECLARED: &str = "a keyed write will not fail over";
+const UNAVAILABLE: &str = "a keyed write cannot fail over";
+
+/// Two regions. While `is_down` is set, the first ends each attempt with its fault.
+struct Regions {
+    is_down: Arc<AtomicBool>,
+    first: Backend,
+    standby: Backend,
+}
+
+impl Regions {
+    fn new(fault: Step) -> Self {
+        let is_down = Arc::new(AtomicBool::new(false));
+        let fails = Arc::clone(&is_down);
+        let step = move |_, _| (MS, if fails.load(Relaxed) { fault } else { Succeeds });
+        Self {
+            is_down,
+            first: Backend::from_fn(step),
+            standby: Backend::new(&[Succeeds]),
+        }
+    }
+
+    fn balancer(&self, config: BalanceConfig) -> Transport {
+        let list = [
+            Endpoint::new("first", self.first.clone()),
+            Endpoint::new("standby", self.standby.clone()).tier(1),
+        ];
+        Transport::new(Balance::http("till", list, config).unwrap())
+    }
+
+    /// Returns a client whose second service is the standby.
+    fn with_fallback(&self, registry: &Registry) -> Client {
+        let stack = http_stack().fallback(fallback::service(self.standby.clone()));
+        boxed(
+            stack
+                .registry(registry)
+                .build()
+                .unwrap()
+                .service(transport(&self.first)),
+        )
+    }
+
+    /// Starts the fault, and sends reads until the balancer has ejected the first region.
+    async fn fail(&self, client: &Client) {
+        self.is_down.store(true, Relaxed);
+        for id in 0..10 {
+            assert_eq!(status_of(client, Call::read(id).http()).await, Some(200));
+        }
+    }
+}
+
+fn write(id: u32) -> Request<String> {
+    keyed(Call::write(id).http())
+}
+
+fn registry_with(file: &str) -> Registry {
+    let registry = Registry::new();
+    registry.load_text("file", Ok(file.as_bytes()));
+    registry
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_fails_at_once_until_its_tier_is_back() {
+    for client in [client, hedged_client] {
+        for fault in [Refuses, Responds(503), Hangs] {
+            let regions = Regions::new(fault);
+            let client = client(http_stack(), regions.balancer(BalanceConfig::default()));
+            regions.fail(&client).await;
+
+            let start = Instant::now();
+            let rejection = rejection(client.clone().oneshot(write(0)).await);
+            assert_eq!(start.elapsed().as_millis(), 0, "{fault:?}");
+            assert_eq!(
+                (rejection.kind(), rejection.executed()),
+                (Kind::NotReady, Executed::Unknown)
+            );
+            assert!(
+                rejection.to_string().contains("`shared_keys`"),
+                "{rejection}"
+            );
+
+            // Only writes follow, so they must bring the tier back themselves.
+            regions.is_down.store(false, Relaxed);
+            for id in 1..40 {
+                sleep(SECOND / 4).await;
+                status_of(&client, write(id)).await;
+            }
+            for id in 40..60 {
+                assert_eq!(status_of(&client, write(id)).await, Some(200), "{fault:?}");
+            }
+            assert!(
+                regions
+                    .standby
+                    .attempts()
+                    .iter()
+                    .all(|(call, _)| !call.is_write)
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_gets_the_rejection_instead_of_being_cancelled() {
+    let regions = Regions::new(Refuses);
+    let client = client(http_stack(), regions.balancer(BalanceConfig::default()));
+    regions.fail(&client).await;
+    let job = FunctionStack::from(plain_stack().retry(3).build().unwrap());
+    let steps = async || Ok::<_, io::Error>(rejection(client.clone().oneshot(write(0)).await));
+    assert_eq!(job.run(steps).await.unwrap().kind(), Kind::NotReady);
+}
+
+#[tokio::test(start_paused = true)]
+async fn client_without_retries_sends_to_the_ejected_tier() {
+    let regions = Regions::new(Responds(503));
+    let balancer = regions.balancer(BalanceConfig::default());
+    regions.fail(&client(http_stack(), balancer.clone())).await;
+    let client = boxed(
+        http_stack()
+            .without_retry()
+            .build()
+            .unwrap()
+            .service(balancer),
+    );
+    assert_eq!(status_of(&client, write(0)).await, Some(503));
+}
+
+#[tokio::test(start_paused = true)]
+async fn drained_tier_keeps_its_writes_and_warns_each_minute() {
+    let (events, regions) = (Events::capture(), Regions::new(Refuses));
+    let config = BalanceConfig::default().weight("first", 0);
+    let client = client(http_stack(), regions.balancer(config));
+    for id in 0..10 {
+        assert_eq!(status_of(&client, write(id)).await, Some(200));
+        assert_eq!(status_of(&client, Call::read(id).http()).await, Some(200));
+        sleep(10 * SECOND).await;
+    }
+    assert_eq!([regions.first.runs(), regions.standby.runs()], [10, 10]);
+    assert_eq!(regions.standby.runs_of(WRITE), 0);
+    assert_eq!(events.warnings_with(UNAVAILABLE).len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn layer_with_urls_holds_a_write_too() {
+    let backends = [Backend::new(&[Refuses]), Backend::new(&[Succeeds])];
+    let [first, standby] = backends.clone();
+    let network = service_fn(move |request: Request<String>| {
+        let is_first = request.uri().host() == Some("first.invalid");
+        if is_first { &first } else { &standby }
+            .clone()
+            .oneshot(request)
+    });
+    let url = |url| Endpoint::url(url).unwrap();
+    let list = [
+        url("http://first.invalid"),
+        url("http://standby.invalid").tier(1),
+    ];
+    let layer = BalanceLayer::http("till", list, BalanceConfig::default()).unwrap();
+    let client = boxed(
+        http_stack()
+            .balance(layer)
+            .build()
+            .unwrap()
+            .service(network),
+    );
+    assert_eq!(status_of(&client, write(0)).await, None);
+    assert_eq!(status_of(&client, keyed(READ.http())).await, Some(200));
+    assert_eq!(backends[1].runs(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_healthy_write_warns_unless_the_balancer_is_set() {
+    let unset = BalanceConfig::default;
+    for (config, warnings) in [
+        (unset(), 1),
+        (unset().shared_keys(false), 0),
+        (unset().shared_keys(true), 0),
+    ] {
+        let events = Events::capture();
+        let client = client(http_stack(), Regions::new(Refuses).balancer(config));
+        status_of(&client, keyed(READ.http())).await;
+        status_of(&client, WRITE.http()).await;
+        assert_eq!(events.warnings_with(""), [""; 0]);
+        for id in 0..3 {
+            assert_eq!(status_of(&client, write(id)).await, Some(200));
+        }
+        assert_eq!(events.warnings_with("").len(), warnings);
+        assert_eq!(events.warnings_with(UNDECLARED).len(), warnings);
+        assert_eq!(events.warnings_with("`shared_keys`").len(), warnings);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn balancer_warns_only_once_it_has_a_second_tier() {
+    let (events, backend) = (Events::capture(), Backend::new(&[Succeeds]));
+    let endpoint = |name, tier| Endpoint::new(name, backend.clone()).tier(tier);
+    let one_tier = [endpoint("a", 1), endpoint("b", 1)];
+    let pool = Balance::http("till", one_tier, BalanceConfig::default()).unwrap();
+    let client = client(http_stack(), Transport::new(pool.clone()));
+    status_of(&client, write(0)).await;
+    assert_eq!(events.warnings_with(""), [""; 0]);
+    pool.replace([endpoint("a", 1), endpoint("b", 2)]).unwrap();
+    status_of(&client, write(1)).await;
+    assert_eq!(events.warnings_with(UNDECLARED).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_healthy_write_warns_unless_the_fallback_is_set() {
+    for (file, warnings) in [
+        ("till.fallback.enabled = true", 1),
+        ("till.fallback.shared_keys = false", 0),
+        ("till.fallback.shared_keys = true", 0),
+    ] {
+        let events = Events::capture();
+        let client = Regions::new(Refuses).with_fallback(&registry_with(file));
+        status_of(&client, keyed(READ.http())).await;
+        status_of(&client, WRITE.http()).await;
+        assert_eq!(events.warnings_with(""), [""; 0]);
+        for id in 0..3 {
+            assert_eq!(status_of(&client, write(id)).await, Some(200));
+        }
+        assert_eq!(events.warnings_with(UNDECLARED).len(), warnings, "{file}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shared_keys_gives_a_keyed_write_to_the_second_service() {
+    for (shared_keys, fault, status) in [
+        (false, Refuses, None),
+        (true, Refuses, Some(200)),
+        (true, LosesResponse, None),
+    ] {
+        let regions = Regions::new(fault);
+        regions.is_down.store(true, Relaxed);
+        let file = format!("till.fallback.shared_keys = {shared_keys}");
+        let client = regions.with_fallback(&registry_with(&file));
+        assert_eq!(status_of(&client, write(0)).await, status, "{file}");
+        assert_eq!(status_of(&client, keyed(READ.http())).await, Some(200));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reload_keeps_the_shared_keys_of_the_code() {
+    let (regions, registry) = (Regions::new(Refuses), Registry::new());
+    regions.is_down.store(true, Relaxed);
+    let client = regions.with_fallback(&registry);
+    let config = FallbackConfig::default().shared_keys(true);
+    for stack in registry.get("till") {
+        stack.reconfigure([config.clone().into()]).unwrap();
+    }
+    for file in [
+        "till.retry = 2",
+        "till.fallback.enabled = true",
+        "# nothing",
+    ] {
+        registry.load_text("file", Ok(file.as_bytes()));
+        assert_eq!(status_of(&client, write(0)).await, Some(200), "{file}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replay_rule_does_not_declare_shared_keys() {
+    let (first, second) = (Backend::new(&[LosesResponse]), Backend::new(&[Succeeds]));
+    let stack = http_stack().map_retry(|retry| retry.replay(ByClone));
+    let stack = stack.fallback(fallback::service(second.clone())).build();
+    let client = boxed(stack.unwrap().service(transport(&first)));
+    assert_eq!(status_of(&client, write(0)).await, None);
+    assert_eq!(second.runs(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn generated_key_that_did_not_run_gets_the_second_service() {
+    let events = Events::capture();
+    for (step, status) in [(Refuses, Some(200)), (LosesResponse, None)] {
+        let second = fallback::service(Backend::new(&[Succeeds]));
+        let stack = http_stack().idempotency_keys().fallback(second).build();
+        let client = boxed(stack.unwrap().service(transport(&Backend::new(&[step]))));
+        assert_eq!(status_of(&client, WRITE.http()).await, status);
+    }
+    assert_eq!(events.warnings_with(UNDECLARED), [""; 0]);
+}
