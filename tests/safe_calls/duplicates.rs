@@ -1,14 +1,21 @@
-//! A 409 or 401 for a duplicate request does not show whether the first attempt has run.
+//! A 401, 403, 404 or 409 for a duplicate request does not show whether the first attempt has run.
 
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use axum::body::Body;
 use http::Request;
 use mainstay::Executed;
 use mainstay::stack::{Outage as _, Stack};
-use tower::ServiceExt as _;
+use tonic::Code;
+use tower::{ServiceExt as _, service_fn};
 
 use crate::backend::Step::{Hangs, LosesResponse, Refuses, Replays, Responds, Succeeds};
-use crate::backend::{Backend, READ, Step, WRITE, keyed};
+use crate::backend::{Backend, READ, Step, WRITE, WRITE_PATH, keyed};
 use crate::clients::{
-    at, chain, client, for_reqwest, http_stack, middleware, send_with, transport, without_network,
+    Transport, at, chain, client, for_reqwest, http_stack, middleware, reads, send_with, transport,
+    without_network,
 };
 
 /// The status of a response, and its `outage()`.
@@ -103,4 +110,57 @@ async fn status_of_a_duplicate_is_an_outage_after_a_redirect() {
         (result.unwrap().status().as_u16(), outage)
     })
     .await;
+}
+
+/// Returns a backend whose first attempt is lost. Each further attempt gets `response`.
+fn loses_first(response: fn() -> http::Response<Body>) -> Transport {
+    let is_retry = Arc::new(AtomicBool::new(false));
+    Transport::new(service_fn(move |_| {
+        let response = is_retry.swap(true, Relaxed).then(response);
+        std::future::ready(response.ok_or(ErrorKind::ConnectionReset.into()))
+    }))
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_that_forbids_a_retry_is_not_taken_for_a_replay() {
+    let forbidden = || {
+        let response = http::Response::builder().status(403);
+        response
+            .header("x-should-retry", "false")
+            .body(Body::empty())
+            .unwrap()
+    };
+    let client = client(http_stack(), loses_first(forbidden));
+    assert_eq!(client.oneshot(keyed(WRITE.http())).await.outage(), UNKNOWN);
+}
+
+#[tokio::test(start_paused = true)]
+async fn grpc_codes_of_a_gateway_hide_an_earlier_result() {
+    fn status(code: Code) -> http::Response<Body> {
+        tonic::Status::new(code, "").into_http()
+    }
+    fn replay() -> http::Response<Body> {
+        let mut response = status(Code::NotFound);
+        response
+            .headers_mut()
+            .insert("idempotency-replayed", "true".parse().unwrap());
+        response
+    }
+    let cases: [(fn() -> _, _); 5] = [
+        (|| status(Code::PermissionDenied), UNKNOWN),
+        (|| status(Code::NotFound), UNKNOWN),
+        (|| status(Code::Unimplemented), UNKNOWN),
+        (|| status(Code::InvalidArgument), None),
+        (replay, None),
+    ];
+    for (response, outage) in cases {
+        let stack = Stack::tonic_client("till", reads()).keyed_writes([WRITE_PATH]);
+        let server = loses_first(response).map_request(|it: Request<_>| it.map(|_| String::new()));
+        let channel = stack.build().unwrap().boxed(server);
+        let response = channel
+            .oneshot(WRITE.grpc().map(tonic::body::Body::new))
+            .await;
+        let status = tonic::Status::from_header_map(response.unwrap().headers()).unwrap();
+        assert_eq!(status.outage(), outage, "{status:?}");
+    }
 }
