@@ -1,16 +1,23 @@
 //! The law in generated set-ups. For each write:
 //!
 //! 1. It runs at most once, at all providers together.
-//! 2. If it has run, its caller is not told that it did not run, or that it was rejected.
-//! 3. If its caller is told that it is done, it has run.
+//! 2. A call that has run it is not reported as not run. Nor is the job of that call.
+//! 3. If it has run, it is not reported as rejected.
+//! 4. If it is reported as done, it has run.
+//!
+//! And if every call of a job could succeed, the job completes.
 //!
 //! [`Setup::exception`] lists the set-ups that may repeat a write.
 
+mod network;
+mod program;
 mod provider;
 mod setup;
+mod sockets;
 mod ways;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -18,61 +25,133 @@ use mainstay::Rng;
 use test_support::{MS, SECOND, rounds, seeds, short_or};
 use tokio::time::{sleep, timeout};
 
+use network::Faults;
+use program::{End, Program};
 use provider::Providers;
-use setup::{EXCEPTIONS, Setup};
-use ways::{Program, Report};
+use setup::{EXCEPTIONS, Job, Setup, Tiers};
+use ways::Report;
 
 const WRITES: u32 = 24;
-/// The writes start within this time. At half of it, the settings and the endpoints change, and
-/// the circuit opens.
+/// The jobs start within this time. At half of it, the settings and the endpoints change. With
+/// random faults, the circuit then opens too.
 const PERIOD: Duration = Duration::from_secs(2);
 
-/// Runs the writes of one set-up. Returns the runs and the report of each.
-async fn run(setup: &Setup, rng: &Rng) -> Vec<(u32, Report)> {
-    let providers = Providers::new(setup, rng.bits());
+/// The history of one write.
+#[derive(Debug)]
+struct Write {
+    /// The number and the report of each call.
+    calls: Vec<(u32, Report)>,
+    /// The number of the call, for each run.
+    runs: Vec<u32>,
+    end_of_job: End,
+    /// True if any write of its job was sent to the dead replica.
+    has_met_dead_replica: bool,
+}
+
+/// Runs the jobs of one set-up. Returns their writes.
+async fn run(setup: &Setup, faults: Faults, rng: &Rng) -> Vec<Write> {
+    let providers = Providers::new(setup, faults, rng.bits());
     let program = Program::new(setup, &providers, rng);
-    let writes = (0..WRITES).map(async |id| {
+    let size = setup.writes_per_job;
+    let jobs = (0..WRITES / size).map(async |job| {
         sleep(rng.duration(MS..=PERIOD)).await;
-        program.write(id).await
+        let ids = job * size..(job + 1) * size;
+        (ids.clone(), program.run_job(ids).await)
     });
     let changes = async {
         sleep(PERIOD / 2).await;
         program.reload(&setup.files[1]);
         providers.deploy();
-        program.open_circuit_for(PERIOD / 10).await;
+        if faults == Faults::Random {
+            program.open_circuit_for(PERIOD / 10).await;
+        }
     };
-    let both = async { tokio::join!(join_all(writes), changes).0 };
-    let reports = timeout(100_000 * SECOND, both).await.expect("a call hangs");
-    (0..).map(|id| providers.runs_of(id)).zip(reports).collect()
+    let both = async { tokio::join!(join_all(jobs), changes).0 };
+    let jobs = timeout(100_000 * SECOND, both).await.expect("a call hangs");
+    // A write in a task of its own can still be on its way.
+    sleep(SECOND).await;
+
+    let writes_of = |(ids, end_of_job): (Range<u32>, End)| {
+        let is_refused = |id| providers.network.has_reached_dead_replica(id);
+        let has_met_dead_replica = ids.clone().any(is_refused);
+        let write = |id| Write {
+            calls: program.calls_of(id),
+            runs: providers.runs_of(id),
+            end_of_job,
+            has_met_dead_replica,
+        };
+        ids.map(write).collect::<Vec<_>>()
+    };
+    jobs.into_iter().flat_map(writes_of).collect()
+}
+
+/// Returns the rule that one call has broken, if there is one.
+fn violation_of_call(setup: &Setup, write: &Write, call: (u32, Report)) -> Option<&'static str> {
+    let (number, report) = call;
+    // docs/errors.md: a report covers only its own call. But a client sees the retries of a job.
+    let covers_earlier_calls = setup.job != Job::Loop && !setup.may_hide_a_result();
+    let is_covered = |run: &u32| *run == number || (covers_earlier_calls && *run < number);
+    match report {
+        Report::Fallback if !setup.may_get_fallback() => Some("it got the fallback"),
+        Report::Done if write.runs.is_empty() => Some("it was reported as done, and has not run"),
+        Report::NotRun if write.runs.contains(&number) => {
+            Some("it has run, and was reported as not run")
+        }
+        Report::Rejected if setup.exception().is_none() && write.runs.iter().any(is_covered) => {
+            Some("it has run, and was reported as rejected")
+        }
+        _ => None,
+    }
 }
 
 /// Returns the broken rule, if there is one.
-fn violation(setup: &Setup, runs: u32, report: Report) -> Option<&'static str> {
-    match (runs, report) {
-        (_, Report::Fallback) if !setup.may_get_fallback() => Some("it got the fallback"),
-        (0, Report::Done) => Some("it was reported as done, and has not run"),
-        (1.., Report::NotRun) => Some("it has run, and was reported as not run"),
-        _ if setup.exception().is_some() => None,
-        (2.., _) => Some("it ran twice"),
-        (1, Report::Rejected) => Some("it has run, and was reported as rejected"),
-        _ => None,
+fn violation(setup: &Setup, write: &Write) -> Option<&'static str> {
+    if write.runs.len() > 1 && setup.exception().is_none() {
+        return Some("it ran twice");
     }
+    if write.end_of_job == End::NotRun && !write.runs.is_empty() {
+        return Some("it has run, and its job was reported as not run");
+    }
+    let mut calls = write.calls.iter();
+    calls.find_map(|call| violation_of_call(setup, write, *call))
 }
 
 #[tokio::test(start_paused = true)]
 async fn write_runs_once_and_is_reported_truly_in_each_setup() {
     let mut reports = BTreeSet::new();
-    let mut seeds = seeds(0..short_or(200, rounds(6_000)));
+    let mut seeds = seeds(0..short_or(200, rounds(10_000)));
     for seed in seeds.by_ref() {
         let rng = Rng::seeded(seed);
         let setup = Setup::draw(&rng);
-        for (id, (runs, report)) in run(&setup, &rng).await.into_iter().enumerate() {
-            let violation = violation(&setup, runs, report);
-            assert_eq!(violation, None, "write {id} in {setup:#?}");
-            reports.insert(report);
+        for write in run(&setup, Faults::Random, &rng).await {
+            assert_eq!(violation(&setup, &write), None, "{write:?} in {setup:#?}");
+            reports.extend(write.calls.iter().map(|(_, report)| *report));
         }
     }
     assert!(reports.len() == 5 || !seeds.is_complete(), "{reports:?}");
+}
+
+/// One replica is dead. A job whose calls all went elsewhere must not suffer from that.
+#[tokio::test(start_paused = true)]
+async fn job_completes_if_each_of_its_calls_could_succeed() {
+    let (mut checked, mut all) = (0, 0);
+    for seed in seeds(0..short_or(200, rounds(10_000))) {
+        let rng = Rng::seeded(seed);
+        let mut setup = Setup::draw(&rng);
+        if setup.tiers == Tiers::Replaced {
+            // No call with the program's own key could succeed after that deployment.
+            setup.tiers = Tiers::Two;
+        }
+        for write in run(&setup, Faults::DeadReplica, &rng).await {
+            assert_eq!(violation(&setup, &write), None, "{write:?} in {setup:#?}");
+            all += 1;
+            if !write.has_met_dead_replica {
+                checked += 1;
+                assert_eq!(write.end_of_job, End::Completed, "{write:?} in {setup:#?}");
+            }
+        }
+    }
+    assert!(checked > all / 2, "{checked} of {all}");
 }
 
 /// An exception that never repeats a write would only hide faults.
@@ -85,7 +164,8 @@ async fn each_exception_of_a_setup_repeats_a_write() {
         let Some(words) = setup.exception().filter(|it| unproven.contains(it)) else {
             continue;
         };
-        if run(&setup, &rng).await.iter().any(|(runs, _)| *runs > 1) {
+        let writes = run(&setup, Faults::Random, &rng).await;
+        if writes.iter().any(|write| write.runs.len() > 1) {
             unproven.remove(words);
         }
     }

@@ -1,12 +1,10 @@
-//! Two providers that check idempotency keys, each behind a faulty network.
+//! Two providers that check idempotency keys, each behind its own network.
 
-use std::collections::HashMap;
-use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::body::Body;
-use http::{HeaderMap, Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use mainstay::Rng;
 use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use mainstay::grpc;
@@ -17,29 +15,29 @@ use mainstay::idempotency::{
 };
 use test_support::MS;
 use tokio::time::sleep;
+use tower::BoxError;
 use tower::util::BoxCloneSyncService;
-use tower::{BoxError, ServiceExt as _, service_fn};
 
+use super::network::{Faults, Network, response};
 use super::setup::{Key, Setup, Tiers, Way, Wrappers};
-use crate::backend::{Call, is_grpc};
+use crate::backend::Call;
 use crate::clients::TIMEOUT;
 use crate::wrapped::Wrapped;
 
 pub(super) type Transport = BoxCloneSyncService<Request<String>, Response<Body>, BoxError>;
 
-/// A number for each write.
-type Counts = Arc<Mutex<HashMap<u32, u32>>>;
+/// The header with the number of the call that has sent a write.
+pub(super) const CALL_NUMBER: &str = "call-number";
 
-/// Adds one to the count of `id`, and returns the earlier count.
-fn count(counts: &Counts, id: u32) -> u32 {
-    let mut counts = counts.lock().unwrap();
-    let count = counts.entry(id).or_default();
-    std::mem::replace(count, *count + 1)
-}
+/// The id of the write and the number of its call, for each run of a handler.
+type Runs = Arc<Mutex<Vec<(u32, u32)>>>;
 
 pub(super) struct Providers {
+    /// The first provider, or a balancer.
     pub(super) transport: Transport,
-    runs: Counts,
+    pub(super) second: Transport,
+    pub(super) network: Network,
+    runs: Runs,
     deploy: Box<dyn Fn()>,
 }
 
@@ -54,29 +52,32 @@ macro_rules! balanced {
 }
 
 impl Providers {
-    pub(super) fn new(setup: &Setup, seed: u64) -> Self {
-        let (runs, attempts) = (Counts::default(), Counts::default());
-        let [first, second] = [(); 2].map(|()| {
-            let network = Network {
-                app: app(setup, &runs),
-                attempts: Arc::clone(&attempts),
-                has_bare_conflicts: setup.has_bare_conflicts,
-                seed,
-            };
-            Transport::new(service_fn(move |request| network.clone().send(request)))
-        });
-        let replica = |name| Endpoint::new(name, first.clone());
-        let standby = Endpoint::new("standby", second).tier(1);
+    pub(super) fn new(setup: &Setup, faults: Faults, seed: u64) -> Self {
+        let (runs, network) = (Runs::default(), Network::new(setup, faults, seed));
+        let [first, second] = [(); 2].map(|()| network.to(app(setup, &runs)));
+        let replica = |name| match (name, faults) {
+            ("b" | "d", Faults::DeadReplica) => Endpoint::new(name, network.to_dead_replica()),
+            _ => Endpoint::new(name, first.clone()),
+        };
+        let standby = |provider: &Transport| Endpoint::new("standby", provider.clone()).tier(1);
         let replicas = vec![replica("a"), replica("b")];
+        let two_tiers = |standby: Endpoint<_>| {
+            let later = vec![replica("a"), replica("b"), standby.clone()];
+            match faults {
+                Faults::Random => (vec![replica("a"), standby], later),
+                Faults::DeadReplica => (later.clone(), later),
+            }
+        };
         let (list, later) = match setup.tiers {
             Tiers::NoBalancer | Tiers::One => (replicas, vec![replica("c"), replica("d")]),
-            Tiers::Two => (
-                vec![replica("a"), standby.clone()],
-                vec![replica("a"), replica("b"), standby],
-            ),
-            Tiers::Replaced => (replicas, vec![standby]),
+            Tiers::Two => two_tiers(standby(&second)),
+            Tiers::Shared => two_tiers(standby(&first)),
+            Tiers::Replaced => (replicas, vec![standby(&second)]),
         };
-        let config = BalanceConfig::default();
+        let mut config = BalanceConfig::default();
+        if setup.tiers == Tiers::Shared {
+            config = config.shared_keys(true);
+        }
         let (transport, deploy) = match (setup.tiers, setup.way) {
             (Tiers::NoBalancer, _) => (first, Box::new(|| ()) as _),
             (_, Way::Grpc) => balanced!(Balance::grpc("till", list, config), later, seed),
@@ -84,6 +85,8 @@ impl Providers {
         };
         Self {
             transport,
+            second,
+            network,
             runs,
             deploy,
         }
@@ -93,16 +96,21 @@ impl Providers {
         (self.deploy)();
     }
 
-    pub(super) fn runs_of(&self, id: u32) -> u32 {
-        self.runs.lock().unwrap().get(&id).copied().unwrap_or(0)
+    /// Returns the number of the call, for each run of the write `id`.
+    pub(super) fn runs_of(&self, id: u32) -> Vec<u32> {
+        let runs = self.runs.lock().unwrap();
+        let own = runs.iter().filter(|(other, _)| *other == id);
+        own.map(|(_, call)| *call).collect()
     }
 }
 
 /// Returns a provider with its own keys. With HTTP, its layer is inside a `nest` for accounts.
-fn app(setup: &Setup, runs: &Counts) -> Router {
+fn app(setup: &Setup, runs: &Runs) -> Router {
     let runs = Arc::clone(runs);
     let charge = async move |request: Request<Body>| {
-        count(&runs, Call::of(&request).id);
+        let call = request.headers()[CALL_NUMBER].to_str().unwrap();
+        let run = (Call::of(&request).id, call.parse().unwrap());
+        runs.lock().unwrap().push(run);
         let is_slow = request.headers().contains_key("is-slow");
         sleep(if is_slow { 2 * TIMEOUT } else { MS }).await;
         response(request.headers(), StatusCode::OK)
@@ -137,90 +145,6 @@ fn app(setup: &Setup, runs: &Counts) -> Router {
         _ => with_keys!(store, prepare, capture),
     };
     Router::new().nest("/accounts/{account}", routes)
-}
-
-/// Returns a response in the protocol of a request with these `headers`.
-fn response(headers: &HeaderMap, status: StatusCode) -> Response<Body> {
-    if is_grpc(headers) {
-        let code = match status {
-            StatusCode::OK => tonic::Code::Ok,
-            StatusCode::UNAUTHORIZED => tonic::Code::Unauthenticated,
-            StatusCode::TOO_MANY_REQUESTS => tonic::Code::ResourceExhausted,
-            _ => tonic::Code::Unavailable,
-        };
-        return tonic::Status::new(code, "").into_http();
-    }
-    let response = Response::builder().status(status);
-    response.body(Body::empty()).unwrap()
-}
-
-/// The end of one attempt.
-#[derive(Clone, Copy, PartialEq)]
-enum Step {
-    Succeeds,
-    /// The handler takes longer than the client's timeout.
-    IsSlow,
-    Refuses,
-    /// A proxy responds, and does not forward the request.
-    Blocks(StatusCode),
-    /// A proxy responds after the request has run.
-    Replaces(StatusCode),
-    LosesResponse,
-    Hangs,
-}
-
-const STEPS: [Step; 12] = [
-    Step::Succeeds,
-    Step::Succeeds,
-    Step::Succeeds,
-    Step::Succeeds,
-    Step::IsSlow,
-    Step::IsSlow,
-    Step::Refuses,
-    Step::Blocks(StatusCode::UNAUTHORIZED),
-    Step::Blocks(StatusCode::TOO_MANY_REQUESTS),
-    Step::Replaces(StatusCode::BAD_GATEWAY),
-    Step::LosesResponse,
-    Step::Hangs,
-];
-
-/// Carries only the bytes of a request and a response, and not their extensions.
-#[derive(Clone)]
-struct Network {
-    app: Router,
-    attempts: Counts,
-    has_bare_conflicts: bool,
-    seed: u64,
-}
-
-impl Network {
-    async fn send(self, mut request: Request<String>) -> Result<Response<Body>, BoxError> {
-        let id = Call::of(&request).id;
-        let earlier = count(&self.attempts, id);
-        let rng = Rng::seeded(self.seed ^ (u64::from(id) << 32) ^ u64::from(earlier));
-        let step = STEPS[usize::try_from(rng.bits() % STEPS.len() as u64)?];
-        sleep(rng.duration(MS..=20 * MS)).await;
-
-        let headers = request.headers().clone();
-        match step {
-            Step::Refuses => return Err(io::Error::from(ErrorKind::ConnectionRefused).into()),
-            Step::Blocks(status) => return Ok(response(&headers, status)),
-            Step::IsSlow => drop(request.headers_mut().insert("is-slow", 1.into())),
-            _ => {}
-        }
-        request.extensions_mut().clear();
-        let Ok(mut received) = self.app.oneshot(request).await;
-        received.extensions_mut().clear();
-        if self.has_bare_conflicts && received.status() == StatusCode::CONFLICT {
-            received.headers_mut().clear();
-        }
-        match step {
-            Step::Replaces(status) => Ok(response(&headers, status)),
-            Step::LosesResponse => Err(io::Error::from(ErrorKind::ConnectionReset).into()),
-            Step::Hangs => std::future::pending().await,
-            _ => Ok(received),
-        }
-    }
 }
 
 /// Rejects claims as a precaution, as the store for Redis does if its server may evict keys.

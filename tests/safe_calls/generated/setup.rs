@@ -12,10 +12,14 @@ pub(super) struct Setup {
     /// The lines of the settings file, at the start and after a reload.
     pub(super) files: [Vec<&'static str>; 2],
     pub(super) job: Job,
+    /// The number of writes that a job makes, one after the other.
+    pub(super) writes_per_job: u32,
     pub(super) tiers: Tiers,
     pub(super) has_hedge: bool,
     pub(super) has_fallback: bool,
     pub(super) has_quota: bool,
+    /// A function starts its write when it is called, as `spawn_blocking` does.
+    pub(super) starts_at_once: bool,
     pub(super) wrappers: Wrappers,
     /// The client calls `error_for_status` inside its stack.
     pub(super) raises_statuses: bool,
@@ -28,8 +32,14 @@ pub(super) struct Setup {
 /// The way in which a write enters the stack.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Way {
+    /// A stack with many optional layers.
     HttpStack,
+    /// A stack with only the default layers, which takes its own fast path.
+    DefaultStack,
+    /// A stack whose `fallback::service` is the second provider.
+    SecondService,
     Middleware,
+    SendWith,
     LayersFromHttp,
     LayerFromNew,
     Grpc,
@@ -59,7 +69,7 @@ pub(super) enum Key {
     Callers,
 }
 
-/// The plain stack around the whole write.
+/// The code around the writes that calls them again after a failure.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Job {
     None,
@@ -69,6 +79,11 @@ pub(super) enum Job {
     Once,
     /// `run`, with `.retry(3)`.
     Retries,
+    /// `run_if`, with `.retry(3)`. Its predicate accepts only a call that has not run.
+    RetriesIfNotRun,
+    /// A plain loop, like a queue that delivers a message again. Without the program's own key, it
+    /// resends only a call that has not run.
+    Loop,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -77,6 +92,8 @@ pub(super) enum Tiers {
     /// One provider, whose replicas a deployment replaces.
     One,
     Two,
+    /// Two regions of one provider, with `shared_keys`.
+    Shared,
     /// The second provider replaces the whole list, in its own tier.
     Replaced,
 }
@@ -123,8 +140,8 @@ const RETRY_LINES: [&str; 10] = [
 
 type Exception = (&'static str, fn(&Setup) -> bool);
 
-/// Each has the user's words that allow a second run, or the limit that the docs state.
-pub(super) const EXCEPTIONS: [Exception; 6] = [
+/// Each has the user's words that allow a second run.
+pub(super) const EXCEPTIONS: [Exception; 5] = [
     ("`.retry(3)` on a plain stack", |it| {
         it.retry == Some(3) && it.repeats_failures()
     }),
@@ -141,10 +158,6 @@ pub(super) const EXCEPTIONS: [Exception; 6] = [
     ("`.retry(3)` on a job without its own key", |it| {
         it.job == Job::Retries && it.key != Key::Own
     }),
-    (
-        "docs/balancing.md: a job's client has `Nested::Retry`",
-        |it| it.job == Job::Retries && it.has_line(NESTED_RETRY),
-    ),
 ];
 
 fn pick<T: Copy>(rng: &Rng, choices: &[T]) -> T {
@@ -167,7 +180,10 @@ fn draw_way(rng: &Rng) -> Way {
     let ways = [
         Way::HttpStack,
         Way::HttpStack,
+        Way::DefaultStack,
+        Way::SecondService,
         Way::Middleware,
+        Way::SendWith,
         Way::LayersFromHttp,
         Way::LayerFromNew,
         Way::Grpc,
@@ -186,9 +202,23 @@ impl Setup {
             _ => &[Key::None, Key::Own, Key::Own, Key::Generated, Key::Callers],
         };
         let tiers: &[Tiers] = match way {
-            Way::Middleware => &[Tiers::NoBalancer],
-            _ => &[Tiers::NoBalancer, Tiers::One, Tiers::Two, Tiers::Replaced],
+            Way::Middleware | Way::SendWith => &[Tiers::NoBalancer],
+            _ => &[
+                Tiers::NoBalancer,
+                Tiers::One,
+                Tiers::Two,
+                Tiers::Shared,
+                Tiers::Replaced,
+            ],
         };
+        let jobs = [
+            Job::None,
+            Job::Preset,
+            Job::Once,
+            Job::Retries,
+            Job::RetriesIfNotRun,
+            Job::Loop,
+        ];
         let wrappers = [
             Wrappers::None,
             Wrappers::GuidesClassifier,
@@ -204,11 +234,13 @@ impl Setup {
             key: pick(rng, keys),
             retry: pick(rng, &[None, None, Some(1), Some(3)]),
             files: [draw_file(rng), draw_file(rng)],
-            job: pick(rng, &[Job::None, Job::Preset, Job::Once, Job::Retries]),
+            job: pick(rng, &jobs),
+            writes_per_job: pick(rng, &[1, 3]),
             tiers: pick(rng, tiers),
             has_hedge: sometimes(),
             has_fallback: sometimes(),
             has_quota: sometimes(),
+            starts_at_once: sometimes(),
             wrappers: pick(rng, &wrappers),
             raises_statuses: sometimes() && way != Way::Grpc,
             has_bare_conflicts: sometimes(),
@@ -220,6 +252,11 @@ impl Setup {
     pub(super) fn exception(&self) -> Option<&'static str> {
         let (words, _) = EXCEPTIONS.into_iter().find(|(_, applies)| applies(self))?;
         Some(words)
+    }
+
+    /// docs/retry.md: a client with `Nested::Retry` does not see the earlier attempts of its job.
+    pub(super) fn may_hide_a_result(&self) -> bool {
+        self.job == Job::Retries && self.has_line(NESTED_RETRY)
     }
 
     /// docs/degradation.md: with `run`, a call that did not run always gets the fallback.
