@@ -90,11 +90,14 @@ async fn burst_without_retries_opens_the_circuit_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failed_last_attempts_open_the_circuit_at_once() {
-    let outage = Outage::new(stack(2, 20 * MS), Responds(502));
-    outage.start_burst(Call::read);
-    assert_eq!(outage.state_after(15 * MS).await, State::Closed);
-    assert_eq!(outage.state_after(15 * MS).await, State::Open);
+async fn failed_last_attempts_do_not_end_the_wait() {
+    for (span, state) in [(249 * MS, State::Closed), (250 * MS, State::Open)] {
+        let outage = Outage::new(stack(2, 20 * MS), Responds(502));
+        outage.start_burst(Call::read);
+        assert_eq!(outage.state_after(span).await, State::Closed);
+        outage.start(Call::read(BURST));
+        assert_eq!(outage.state_after(5 * MS).await, state, "{span:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,12 +6,14 @@
 #[expect(dead_code, reason = "another suite uses the rest")]
 #[path = "../safe_calls/backend.rs"]
 mod backend;
+mod budget;
 mod cache;
 mod changelog;
 #[expect(dead_code, reason = "another suite uses the rest")]
 #[path = "../safe_calls/clients.rs"]
 mod clients;
 mod elections;
+mod functions;
 mod http_calls;
 mod keys;
 mod logs;
@@ -22,6 +24,7 @@ mod shared_layers;
 mod signatures;
 mod single_layers;
 mod slow_routes;
+mod tenants;
 mod tiers;
 
 /// Expands to the code of a step, and asserts that the row of the change prints exactly that code.

@@ -1,27 +1,28 @@
-//! Steps for keyed writes in the tiers of a balancer.
+//! Steps for keyed writes in the tiers of a balancer, and for a second service.
 
 use std::sync::Arc;
 
-use http::{Method, Request};
-use mainstay::balance::{Balance, BalanceConfig, Endpoint};
-use mainstay::http::ReqwestService;
+use http::Request;
+use mainstay::balance::{Balance, BalanceConfig, Endpoint, NoKey};
+use mainstay::fallback::{self, FallbackConfig};
+use mainstay::http::{ByStatus, RequestContext, ReqwestService};
+use mainstay::idempotency::IdempotencyKeyLayer;
 use mainstay::retry::{Resend, RetryConfig, RetryLayer};
-use mainstay::stack::{FunctionStack, HttpClient, StackBuilder};
+use mainstay::stack::{HttpClient, Registry, Stack, StackBuilder};
 use reqwest::dns::{Name, Resolve, Resolving};
-use test_support::SECOND;
 use tokio::time::sleep;
 use tower::{Layer as _, ServiceExt as _};
 
-use crate::backend::Step::{Hangs, Resets, Responds, Succeeds};
-use crate::backend::{Backend, READ, Step, WRITE, keyed};
+use crate::backend::Step::{Hangs, Refuses, Resets, Responds, Succeeds};
+use crate::backend::{Backend, Call, READ, Step, WRITE, keyed};
 use crate::changelog::Row;
 use crate::clients::{
-    Client, TIMEOUT, Transport, bare, boxed, client, http_stack, plain_stack, reads, status_of,
+    Client, TIMEOUT, Transport, boxed, client, http_stack, reads, status_of, transport,
 };
 use crate::step;
 
-const KEYED_WRITE: &str = "A write that only its key makes safe";
-const JOB: &str = "A job's retries stay in the tier";
+const OWN_KEY: &str = "A write with your own idempotency key";
+const GENERATED_KEY: &str = "A write with a key from `idempotency_keys`";
 
 /// Two providers. The first always fails.
 struct Providers([Backend; 2]);
@@ -31,13 +32,16 @@ impl Providers {
         Self([Backend::new(&[fault]), Backend::new(&[Succeeds])])
     }
 
-    fn client(&self, stack: StackBuilder<HttpClient>, config: BalanceConfig) -> Client {
+    fn tiers(&self) -> [Endpoint<Backend>; 2] {
         let [first, second] = self.0.clone();
-        let tiers = [
+        [
             Endpoint::new("a", first),
             Endpoint::new("b", second).tier(1),
-        ];
-        let pool = Balance::http("till", tiers, config).unwrap();
+        ]
+    }
+
+    fn client(&self, stack: StackBuilder<HttpClient>, config: BalanceConfig) -> Client {
+        let pool = Balance::http("till", self.tiers(), config).unwrap();
         client(stack, Transport::new(pool))
     }
 
@@ -46,83 +50,126 @@ impl Providers {
     }
 }
 
-async fn runs(
-    stack: StackBuilder<HttpClient>,
-    request: Request<String>,
-    fault: Step,
-) -> [usize; 2] {
+/// Returns the runs of a write with the user's key.
+async fn runs(stack: StackBuilder<HttpClient>, config: BalanceConfig, fault: Step) -> [usize; 2] {
     let providers = Providers::new(fault);
-    status_of(&providers.client(stack, BalanceConfig::default()), request).await;
+    status_of(&providers.client(stack, config), keyed(WRITE.http())).await;
+    providers.runs()
+}
+
+async fn runs_with_generated_key(config: BalanceConfig, fault: Step) -> [usize; 2] {
+    let providers = Providers::new(fault);
+    let client = IdempotencyKeyLayer::new("till").layer(providers.client(http_stack(), config));
+    status_of(&boxed(client), WRITE.http()).await;
     providers.runs()
 }
 
 #[tokio::test(start_paused = true)]
-async fn listed_post_fails_over_again() {
-    for fault in [Resets, Hangs, Responds(503)] {
-        assert_eq!(runs(http_stack(), keyed(WRITE.http()), fault).await, [3, 0]);
-        let stack = step!(Row::of(KEYED_WRITE), http_stack() => .retry_methods(["GET", "POST"]));
-        assert_eq!(runs(stack, keyed(WRITE.http()), fault).await, [1, 1]);
+async fn shared_keys_lets_a_write_reach_the_standby_again() {
+    let old = BalanceConfig::default;
+    assert_eq!(runs(http_stack(), old(), Refuses).await, [0, 0]);
+    let config = step!(Row::of(OWN_KEY), old() => .shared_keys(true));
+    assert_eq!(runs(http_stack(), config, Refuses).await, [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn shared_keys_lets_a_keyed_grpc_read_fail_over_again() {
+    for (shared_keys, runs) in [(false, [3, 0]), (true, [1, 1])] {
+        let providers = Providers::new(Responds(503));
+        let config = BalanceConfig::default().shared_keys(shared_keys);
+        let pool = Balance::grpc("till", providers.tiers(), config).unwrap();
+        let channel = Stack::tonic_client("till", reads())
+            .build()
+            .unwrap()
+            .boxed(pool);
+        let read = keyed(READ.grpc()).map(tonic::body::Body::new);
+        channel.oneshot(read).await.unwrap();
+        assert_eq!(providers.runs(), runs);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn head_keeps_its_retries_only_if_it_is_listed_too() {
-    for change in [KEYED_WRITE, JOB] {
-        Row::of(change).assert_text("Add HEAD or OPTIONS");
-    }
-    let mut head = READ.http();
-    *head.method_mut() = Method::HEAD;
-    assert_eq!(runs(http_stack(), head.clone(), Resets).await, [1, 1]);
-    let without = http_stack().retry_methods(["GET", "POST"]);
-    assert_eq!(runs(without, head.clone(), Resets).await, [1, 0]);
-    let with = http_stack().retry_methods(["GET", "POST", "HEAD"]);
-    assert_eq!(runs(with, head, Resets).await, [1, 1]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn list_of_methods_is_no_step_for_grpc() {
-    for change in [KEYED_WRITE, JOB] {
-        Row::of(change).assert_text("With HTTP, if");
-        Row::of(change).assert_text("Never with gRPC");
-    }
-    let old = || RetryLayer::grpc("till", 3).unwrap().replay(reads());
-    let listed = old().retry_methods(["GET", "POST"]).unwrap();
-    for (retry, runs) in [(old(), 1), (listed, 3)] {
-        let backend = Backend::new(&[Responds(503)]);
-        status_of(&boxed(retry.layer(bare(&backend))), WRITE.grpc()).await;
-        assert_eq!(backend.runs(), runs);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn failover_on_moves_a_write_after_its_status() {
-    Row::of(KEYED_WRITE).assert_code("failover_on");
-    let providers = Providers::new(Responds(503));
-    let client = providers.client(http_stack(), BalanceConfig::default().failover_on([503]));
+async fn shared_keys_lets_a_write_reach_the_second_service_again() {
+    let Providers([first, second]) = Providers::new(Refuses);
+    let stack = http_stack()
+        .fallback(fallback::service(second))
+        .build()
+        .unwrap();
+    let client = boxed(stack.service(transport(&first)));
+    assert_eq!(status_of(&client, keyed(WRITE.http())).await, None);
+    step!(Row::of(OWN_KEY), stack => .handle().reconfigure([FallbackConfig::default().shared_keys(true).into()])).unwrap();
     assert_eq!(status_of(&client, keyed(WRITE.http())).await, Some(200));
-    assert_eq!(providers.runs(), [1, 1]);
-}
-
-/// Sends a payment from a job with retries, and returns the runs at each provider.
-async fn runs_in_job(stack: StackBuilder<HttpClient>) -> [usize; 2] {
-    let providers = Providers::new(Resets);
-    let client = providers.client(stack, BalanceConfig::default());
-    let job = plain_stack().timeout(SECOND).retry(3);
-    let job = FunctionStack::from(job.build().unwrap());
-    let pay = || client.clone().oneshot(keyed(WRITE.http()));
-    job.run(pay).await.ok();
-    providers.runs()
 }
 
 #[tokio::test(start_paused = true)]
-async fn listed_post_of_a_job_fails_over_again() {
-    assert_eq!(runs_in_job(http_stack()).await, [3, 0]);
-    let stack = step!(Row::of(JOB), http_stack() => .retry_methods(["GET", "POST"]));
-    assert_eq!(runs_in_job(stack).await, [1, 1]);
+async fn file_sets_the_shared_keys_of_a_balancer() {
+    let line = "shared_keys = true";
+    Row::of(OWN_KEY).assert_code(line);
+    let (providers, registry) = (Providers::new(Refuses), Registry::new());
+    registry.load_text("file", Ok(format!("[till.balance]\n{line}").as_bytes()));
+    let pool = Balance::http("till", providers.tiers(), BalanceConfig::default()).unwrap();
+    let stack = http_stack().part(pool.handle()).registry(&registry);
+    let client = client(stack, Transport::new(pool));
+    assert_eq!(status_of(&client, keyed(WRITE.http())).await, Some(200));
 }
 
-/// Replaces the only provider while it runs a payment. Returns the runs at the new provider.
-async fn runs_after_replacement(place: fn(Endpoint<Backend>) -> Endpoint<Backend>) -> usize {
+#[tokio::test(start_paused = true)]
+async fn balancer_from_http_lets_a_read_fail_over_again() {
+    let (providers, config) = (Providers::new(Refuses), BalanceConfig::default());
+    let old = Balance::new("till", providers.tiers(), config.clone()).unwrap();
+    let old = client(http_stack(), Transport::new(old.classify(ByStatus)));
+    assert_eq!(status_of(&old, READ.http()).await, None);
+
+    let create = step!(Row::of("`Balance::new` cannot read") => Balance::http);
+    let new = create("till", providers.tiers(), config).unwrap();
+    let new = client(http_stack(), Transport::new(new.classify(ByStatus)));
+    assert_eq!(status_of(&new, READ.http()).await, Some(200));
+}
+
+#[test]
+fn type_of_a_balancer_has_the_printed_parameters() {
+    type Printed<S> = Balance<S, ByStatus, NoKey, RequestContext>;
+    Row::of("`Balance` has a fourth").assert_code("Balance<S, ByStatus, NoKey, RequestContext>");
+    let tiers = Providers::new(Refuses).tiers();
+    let _: Printed<Backend> = Balance::http("till", tiers, BalanceConfig::default()).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn shared_keys_replaces_the_list_of_methods() {
+    Row::of("`retry_methods` no longer").assert_code("shared_keys");
+    for fault in [Resets, Hangs, Responds(503)] {
+        let (old, config) = (
+            http_stack().retry_methods(["GET", "POST"]),
+            BalanceConfig::default(),
+        );
+        assert_eq!(runs(old, config.clone(), fault).await, [3, 0]);
+        assert_eq!(
+            runs(http_stack(), config.shared_keys(true), fault).await,
+            [1, 1]
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_step_lets_a_generated_key_fail_over_again() {
+    let (row, old, fault) = (
+        Row::of(GENERATED_KEY),
+        BalanceConfig::default,
+        Responds(503),
+    );
+    assert_eq!(runs_with_generated_key(old(), fault).await, [3, 0]);
+    row.assert_code("failover_on");
+    for config in [
+        step!(row, old() => .shared_keys(true)),
+        old().failover_on([503]),
+    ] {
+        assert_eq!(runs_with_generated_key(config, fault).await, [1, 1]);
+    }
+}
+
+/// Replaces the only provider with one in `tier`, before or after a payment has ended. Returns the
+/// runs of that payment at the new provider, and the status of the next payment.
+async fn change_provider(tier: u8, is_open: bool) -> (usize, Option<u16>) {
     let Providers([old, new]) = Providers::new(Hangs);
     let pool = Balance::http(
         "till",
@@ -131,19 +178,22 @@ async fn runs_after_replacement(place: fn(Endpoint<Backend>) -> Endpoint<Backend
     );
     let pool = pool.unwrap();
     let client = client(http_stack(), Transport::new(pool.clone()));
-    let sent = tokio::spawn(client.oneshot(keyed(WRITE.http())));
-    sleep(TIMEOUT / 2).await;
-    let endpoint = place(Endpoint::new("new", new.clone()));
-    pool.replace([endpoint]).unwrap();
+    let sent = tokio::spawn(client.clone().oneshot(keyed(WRITE.http())));
+    sleep(if is_open { TIMEOUT / 2 } else { 100 * TIMEOUT }).await;
+    pool.replace([Endpoint::new("new", new.clone()).tier(tier)])
+        .unwrap();
     sent.await.unwrap().ok();
-    new.runs()
+    let next = status_of(&client, keyed(Call::write(1).http())).await;
+    (new.runs_of(WRITE), next)
 }
 
 #[tokio::test(start_paused = true)]
-async fn own_tier_keeps_a_write_from_the_new_provider() {
-    assert_eq!(runs_after_replacement(|it| it).await, 1);
-    let own_tier = |it: Endpoint<_>| step!(Row::of("A balancer with one tier"), it => .tier(1));
-    assert_eq!(runs_after_replacement(own_tier).await, 0);
+async fn new_provider_in_tier_0_gets_the_later_writes() {
+    Row::of("A new provider in its own tier").assert_text("with the new provider in tier 0");
+    assert_eq!(change_provider(1, false).await, (0, None));
+    assert_eq!(change_provider(0, false).await, (0, Some(200)));
+    // `Balance::replace` states this limit.
+    assert_eq!(change_provider(0, true).await, (1, Some(200)));
 }
 
 /// A resolver that finds no host, and sends no query.
@@ -161,7 +211,7 @@ async fn resend_moves_a_write_after_a_failure_in_dns() {
         .no_proxy()
         .dns_resolver(Arc::new(NoHosts));
     let client = ReqwestService::new(client.build().unwrap());
-    let resend = step!(Row::of(KEYED_WRITE) => Resend::Rejected);
+    let resend = step!(Row::of(GENERATED_KEY) => Resend::Rejected);
     for (resend, expected) in [(Resend::Auto, 0), (resend, 1)] {
         let second = Backend::new(&[Succeeds]);
         let url = format!("http://{}", second.listen().await);
@@ -169,9 +219,14 @@ async fn resend_moves_a_write_after_a_failure_in_dns() {
         let tiers = [endpoint("http://till.invalid"), endpoint(&url).tier(1)];
         let pool = Balance::http("till", tiers, BalanceConfig::default()).unwrap();
         let retry = RetryLayer::http("till", RetryConfig::from(2).resend(resend)).unwrap();
-        let client = (retry, mainstay::error::layer()).layer(pool);
+        let client = (
+            IdempotencyKeyLayer::new("till"),
+            retry,
+            mainstay::error::layer(),
+        )
+            .layer(pool);
         let write = Request::post("/").body(String::new()).unwrap();
-        client.oneshot(keyed(write)).await.ok();
+        client.oneshot(write).await.ok();
         assert_eq!(second.runs(), expected, "{resend:?}");
     }
 }
