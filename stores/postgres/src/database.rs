@@ -102,8 +102,9 @@ impl<P: Driver> Database<P> {
     /// If the role must not alter its table, or the table stays locked, it only logs a warning.
     ///
     /// # Errors
-    /// Returns an error if the database cannot be reached, or if something is missing and the role
-    /// must not create it. All required migrations or none are applied.
+    /// Returns an error if the database cannot be reached, or is a standby. Also returns an error
+    /// if something is missing, and the role must not create it or the database is read-only. All
+    /// required migrations or none are applied.
     pub async fn migrate(&self) -> Result<(), Error> {
         migrations::apply(&self.server(), &self.tables, &migrations::BASE).await
     }

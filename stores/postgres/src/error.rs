@@ -93,6 +93,18 @@ impl Error {
         }
     }
 
+    /// Returns true if the connection was closed: by the server, a pooler or the network.
+    pub(crate) fn is_closed_connection(&self) -> bool {
+        // The class 57P has the server's reasons to end a session, and poolers use the class 08.
+        let has_reason = self.has_code("57P") || self.has_code("08");
+        match self {
+            Self::Postgres(error) => has_reason || error.is_closed(),
+            #[cfg(feature = "sqlx-0_9")]
+            Self::Sqlx0_9(error) => has_reason || matches!(error, sqlx::Error::Io(_)),
+            _ => false,
+        }
+    }
+
     /// Converts an error that one of this crate's SQL functions raised into its own variant.
     pub(crate) fn raised(self) -> Self {
         let variants = [

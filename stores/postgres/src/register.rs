@@ -115,7 +115,8 @@ impl RegisterStore {
     /// hashes. Its time limit is at least a minute.
     ///
     /// # Errors
-    /// Returns [`Error::RegisterReplicaMissing`] if the database does not have the replica.
+    /// Returns [`Error::RegisterReplicaMissing`] if the database does not have the replica. Also
+    /// returns an error if the database is read-only.
     pub async fn open<P: Driver>(database: &Database<P>, id: ReplicaId) -> Result<Self, Error> {
         let (sql, replica) = (database.tables.sql(OPEN), i64::from(id.0));
         let (server, parameters) = (database.server(), [(&replica as _, Type::INT8)]);
@@ -137,7 +138,7 @@ impl RegisterStore {
         let server = database.server();
         let sql = |statement| database.tables.sql(&format!("{OWN}{statement}"));
         Self {
-            // The data of a standby may be old.
+            // The data of a read-only database may be old: it is a standby, or it may have moved.
             server: server.writable_with(server.limit(), &[DURABLE]),
             statements: Arc::new(Statements {
                 join: sql(JOIN),

@@ -23,6 +23,16 @@ const STALLED: &str = "
 SELECT 1 FROM pg_stat_activity WHERE usename = session_user AND wait_event = 'SyncRep'
     AND query_start < clock_timestamp() - interval '1 second' LIMIT 1";
 
+/// Fails a transaction that may not write. `SET TRANSACTION READ WRITE` would override an operator's
+/// `default_transaction_read_only`.
+#[cfg(feature = "replication")]
+const REJECT_READ_ONLY: &str = "DO $$ BEGIN
+    IF current_setting('transaction_read_only') = 'on' THEN
+        RAISE read_only_sql_transaction USING MESSAGE =
+            'the database is read-only, as during recovery or with default_transaction_read_only';
+    END IF;
+END $$";
+
 /// Connections, and the settings of their transactions.
 #[derive(Clone)]
 pub(crate) struct Server {
@@ -97,12 +107,13 @@ impl Server {
         }
     }
 
-    /// Like `with`, but a standby rejects the transactions, even if they only read.
+    /// Like `with`, but a read-only database rejects the transactions, even if they only read.
+    #[cfg(feature = "replication")]
     pub(crate) fn writable_with(&self, limit: Duration, settings: &[&str]) -> Self {
         let settings = settings::statement(limit, settings);
         Self {
             limit,
-            begin: format!("{BEGIN}; SET TRANSACTION READ WRITE; {settings}").into(),
+            begin: format!("{BEGIN}; {REJECT_READ_ONLY}; {settings}").into(),
             ..self.clone()
         }
     }
@@ -169,6 +180,35 @@ impl Server {
     {
         let operation = self.operation(operation);
         let attempts = self.attempts_with_pauses(&operation, longest_pause, attempt);
+        let result = within(self.limit, attempts).await;
+        operation.end(&result);
+        result
+    }
+
+    /// Like `run`, but replaces a connection that turns out to be closed, if `may_repeat` returns
+    /// true. No pool tests the reserve before it is lent, and `sqlx` does not notice its end.
+    pub(crate) async fn run_reconnecting<'a, T, F>(
+        &'a self,
+        operation: &'static str,
+        may_repeat: impl Fn() -> bool,
+        attempt: impl Fn(Connection<'a>) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let operation = self.operation(operation);
+        let attempts = async {
+            // The server may also have closed the pool's idle connections. The last attempt gets a
+            // new connection.
+            let idle = self.borrower.pool().usage().map_or(0, |usage| usage.idle);
+            for _ in 0..=idle {
+                match self.attempts(&operation, &attempt).await {
+                    Err(error) if error.is_closed_connection() && may_repeat() => {}
+                    ended => return ended,
+                }
+            }
+            self.attempts(&operation, &attempt).await
+        };
         let result = within(self.limit, attempts).await;
         operation.end(&result);
         result

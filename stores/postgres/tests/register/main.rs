@@ -5,6 +5,7 @@ mod checker;
 #[path = "../../../../crates/replication/tests/replication/history.rs"]
 mod history;
 mod kills;
+mod read_only;
 mod store;
 #[path = "../support/mod.rs"]
 mod support;
