@@ -26,10 +26,7 @@ mod token {
 mod no_retry {
     mod tests;
 
-    include!(concat!(
-        env!("OUT_DIR"),
-        "/clients-no-retry-for-one-request.rs"
-    ));
+    include!("no_retry/recipe.rs");
 }
 
 mod classifier {
