@@ -89,7 +89,7 @@
 //! If this layer starts the trace, it attaches the new context to the request, and sends that
 //! context itself instead of a child. Each attempt of an outer retry layer would then start its own
 //! trace. So if there is no server layer, start the trace around the whole operation. With
-//! OpenTelemetry, [use a span instead](#background-jobs).
+//! OpenTelemetry, [use a span instead](#background-tasks).
 //!
 //! ```
 //! use mainstay::Rng;
@@ -196,7 +196,7 @@
 //! | client | `trace_id`, and the call's `span_id`, or `parent_id` with [`Writer::Forward`] |
 //!
 //! The client layer writes only to a span that has both of its fields. So a span with only
-//! `trace_id`, around a handler or a job, keeps its id. Neither layer writes to the span of a
+//! `trace_id`, around a handler or a task, keeps its id. Neither layer writes to the span of a
 //! stack's `trace_span`. The layers write these fields even with `mainstay=off` in your filter.
 //!
 //! If a span with both fields contains several calls, give each call its own span. Otherwise each

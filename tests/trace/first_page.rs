@@ -16,7 +16,7 @@ async fn start(name: &'static str, routes: Router) -> Result<String, axum::BoxEr
 }
 
 async fn reserve() {
-    tracing::info!(id = trace_id(), "reserving tea");
+    tracing::info!(trace_id = trace_id(), "reserving tea");
 }
 
 #[tokio::main]
@@ -29,7 +29,7 @@ async fn main() -> Result<(), axum::BoxError> {
     let stock = Stack::client("stock").trace().build()?; // sends the trace headers
     let order = async move || {
         let result = client.get(stock_url).send_with(&stock).await;
-        tracing::info!(id = trace_id(), "handled an order for tea");
+        tracing::info!(trace_id = trace_id(), "handled an order for tea");
         result.map(|response| response.status())
     };
     let api_url = start("api", Router::new().route("/", get(order))).await?;

@@ -30,8 +30,8 @@ fn two_services_log_one_trace_id() {
     assert!(output.status.success(), "{output:?}");
 
     let log = String::from_utf8(output.stdout).unwrap();
-    let (_, rest) = log.split_once(" id=\"").expect(&log);
-    let field = format!(" id=\"{}\"", &rest[..32]);
+    let (_, rest) = log.split_once(" trace_id=\"").expect(&log);
+    let field = format!(" trace_id=\"{}\"", &rest[..32]);
     let lines = log.lines().filter(|line| line.contains(" INFO "));
     let has_id: Vec<_> = lines.map(|line| line.ends_with(&field)).collect();
     assert_eq!(has_id, [true; 2], "{log}");

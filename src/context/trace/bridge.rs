@@ -51,7 +51,7 @@ mod enabled {
         /// Polls `future` in this context and in `span`. With a [`SpanBridge`], the span is
         /// recorded as a child of this context.
         ///
-        /// Use it to continue a trace that came with a message or a stored job. Pass a span that
+        /// Use it to continue a trace that came with a message or a stored item. Pass a span that
         /// was not entered yet, because its parent is fixed from then on.
         pub fn in_span<F: Future>(self, span: Span, future: F) -> InScope<Instrumented<F>> {
             self.adopt(&span);
