@@ -53,6 +53,7 @@ mod trace {
 }
 
 mod server {
+    mod order_tests;
     mod payment_tests;
     mod tests;
 

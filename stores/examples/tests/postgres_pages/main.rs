@@ -3,7 +3,7 @@
 mod lock;
 mod payment;
 mod receiver;
-mod scheduled_job;
+mod shop;
 
 use std::time::Duration;
 

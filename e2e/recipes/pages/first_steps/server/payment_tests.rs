@@ -36,7 +36,21 @@ async fn retry_after_a_lost_response_completes_the_order() {
     for (item, status) in [("piano", 422), ("milk", 422), ("tea", 201), ("tea", 201)] {
         assert_eq!(buy(&app, item).await, status, "{item}");
     }
+    assert_eq!(buy(&app, "piano").await, 422);
     assert_eq!((bank.charges(), log.count(EFFECT)), (vec![TEA], 1));
+}
+
+#[tokio::test]
+async fn paid_order_is_not_charged_after_both_keys_expire() {
+    let (app, bank) = shop(Reply::Sent).await;
+    assert_eq!(buy(&app, "tea").await, 201);
+    skip(ms(25 * 3_600_000)).await;
+    bank.forget_charges();
+    assert_eq!(buy(&app, "piano").await, 422);
+    let response = response_to(&app, "tea").await;
+    assert_eq!(response.status(), 201);
+    assert!(!response.headers().contains_key("idempotency-replayed"));
+    assert!(bank.charges().is_empty());
 }
 
 #[tokio::test]

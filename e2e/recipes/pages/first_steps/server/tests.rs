@@ -64,6 +64,18 @@ async fn replay_needs_a_token_and_a_new_token_runs() {
     assert_eq!(log.count("WARN"), 0);
 }
 
+#[tokio::test]
+async fn review_runs_once_and_shares_its_keys_with_the_orders() {
+    let (log, _default) = log();
+    let (app, bank) = shop(Reply::Sent).await;
+    for (token, status) in [("expired", 401), (TOKEN, 200), (TOKEN, 200), ("", 401)] {
+        assert_eq!(buy(&app, "/reviews", token).await, status, "{token}");
+    }
+    assert_eq!(log.count("reviewed tea"), 1);
+    assert_eq!(buy(&app, "/orders", TOKEN).await, 422);
+    assert!(bank.charges().is_empty());
+}
+
 #[tokio::test(start_paused = true)]
 async fn upload_without_a_token_is_drained() {
     let (app, _) = shop(Reply::Sent).await;
