@@ -8,6 +8,7 @@ mod first_steps;
 mod growing_service;
 mod handlers;
 mod http2;
+mod hung_tenants;
 mod key_setters;
 mod keyed_handlers;
 mod keyed_routes;
