@@ -1,4 +1,3 @@
-use std::error::Error as _;
 use std::future::{Ready, pending, ready};
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -107,13 +106,12 @@ async fn only_chosen_errors_and_timeouts_count_in_the_breaker() {
         .await;
     assert_eq!((kind(&slow), attempts.take()), (Some(Kind::Timeout), 3));
     let busy = client.clone().run_if(is_busy, || attempts.fail(BUSY)).await;
-    assert_eq!((kind(&busy), attempts.take()), (Some(Kind::CircuitOpen), 2));
+    assert_eq!((kind(&busy), attempts.take()), (None, 2));
     assert_eq!(client.handle().breaker().unwrap().state(), State::Open);
 
-    let error = busy.unwrap_err();
-    assert!(error.inner().is_none());
-    let source = error.rejection().unwrap().source().unwrap();
-    assert!(source.downcast_ref().is_some_and(is_busy));
+    assert!(busy.unwrap_err().inner().is_some_and(is_busy));
+    let next = client.run_if(is_busy, || attempts.fail(BUSY)).await;
+    assert_eq!((kind(&next), attempts.take()), (Some(Kind::CircuitOpen), 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -122,6 +120,8 @@ async fn run_retries_and_counts_every_error() {
     let missing = || attempts.fail(io::ErrorKind::NotFound);
     assert_eq!(kind(&client.run(missing).await), None);
     assert_eq!(attempts.take(), 3);
+    assert_eq!(kind(&client.run(missing).await), None);
+    assert_eq!(attempts.take(), 2, "the fifth failure opens the circuit");
     assert_eq!(kind(&client.run(missing).await), Some(Kind::CircuitOpen));
 }
 
