@@ -172,13 +172,10 @@ async fn scopes_of_one_client_share_its_key_concurrency() {
 #[tokio::test(start_paused = true)]
 async fn worst_bursts_stay_within_the_documented_bounds() {
     let others = [caller("bob", "ann"), caller("ann", "bob"), BOB, EVE];
-    let bulkhead = BulkheadConfig::from(16);
+    let one_client_fills_it = BulkheadConfig::from(16).key_concurrency(16);
     for (server, bound) in [
-        (Server::new(bulkhead, u32::MAX, false), 4 * 16),
-        (
-            Server::new(bulkhead.key_concurrency(16), u32::MAX, true),
-            5 * 16,
-        ),
+        (Server::new(16, u32::MAX, false), 4 * 16),
+        (Server::new(one_client_fills_it, u32::MAX, true), 5 * 16),
     ] {
         let mut handlers = server.hang(ANN, 15).await + server.hang(ANN, 99).await;
         for caller in others {
