@@ -7,11 +7,10 @@ const CHANGELOG: &str = include_str!("../../CHANGELOG.md");
 pub(crate) struct Row(&'static str);
 
 impl Row {
-    /// Returns the only row since 0.2.0 whose first column has `change`.
+    /// Returns the only row whose first column has `change`.
     #[track_caller]
     pub(crate) fn of(change: &str) -> Self {
-        let (recent, _) = CHANGELOG.split_once("\n## [0.1.22]").unwrap();
-        let rows = recent.lines().filter_map(|line| {
+        let rows = CHANGELOG.lines().filter_map(|line| {
             let (first, _) = line.split_once(" | ")?;
             let (_, last) = line.rsplit_once(" | ")?;
             first.contains(change).then_some(last)

@@ -50,7 +50,7 @@ async fn read_deadline_on_each_stack_restores_the_504() {
     let inner = behind(reading(), routes());
     assert_eq!(status_with_short_deadline(inner.clone()).await, 504);
 
-    row.assert_text("also on an outer stack");
+    row.assert_text("to each server stack that the request passes");
     assert_eq!(
         status_with_short_deadline(behind(server(), inner.clone())).await,
         200
