@@ -28,7 +28,7 @@ impl Handler {
 /// Returns the number of `handlers` that do not count against a call of `own`. Another tenant with
 /// a handler that `is_stuck` counts for at most three quarters of `limit`.
 ///
-/// Only the tenant with the majority of the handlers matters: two such shares fill the limit anyway.
+/// Only a tenant with most of the handlers matters, because two such shares fill the limit.
 pub(super) fn excess<'a>(
     handlers: &(impl Iterator<Item = &'a Handler> + Clone),
     own: Tenant,
