@@ -85,11 +85,13 @@ impl<T: Store> PeriodicJob<T> {
     /// ```
     /// # use mainstay::coordination::{CampaignError, LeaderElection};
     /// # use mainstay::{idempotency::MemoryStore, schedule::PeriodicJob};
+    /// # use std::time::SystemTime;
     /// # struct App;
     /// # impl App {
-    /// #     async fn send_report(&self, _: std::time::SystemTime) -> std::io::Result<()> { Ok(()) }
+    /// #     async fn send_report(&self, _: SystemTime) -> std::io::Result<()> { Ok(()) }
     /// # }
-    /// # async fn lead(election: LeaderElection, report: PeriodicJob<MemoryStore>, app: App) -> Result<(), CampaignError> {
+    /// # async fn lead(election: LeaderElection, report: PeriodicJob<MemoryStore>, app: App)
+    /// # -> Result<(), CampaignError> {
     /// loop {
     ///     let guard = election.campaign().await?;
     ///     let term = guard.term().clone();

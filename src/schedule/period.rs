@@ -36,8 +36,8 @@ impl Period {
         Duration::from_secs(self.end).saturating_sub(since_epoch(now))
     }
 
-    /// Returns the Unix time of the period's end. `now` is the time on the job's clock, which may be
-    /// in another zone than `utc`.
+    /// Returns the Unix time of the period's end. `now` is the time on the job's clock, which may
+    /// be in another zone than `utc`.
     pub(super) fn end_in_utc(self, now: SystemTime, utc: SystemTime) -> Duration {
         Duration::from_secs(self.end)
             .saturating_add(since_epoch(utc))

@@ -23,8 +23,8 @@ const STALLED: &str = "
 SELECT 1 FROM pg_stat_activity WHERE usename = session_user AND wait_event = 'SyncRep'
     AND query_start < clock_timestamp() - interval '1 second' LIMIT 1";
 
-/// Fails a transaction that may not write. `SET TRANSACTION READ WRITE` would override an operator's
-/// `default_transaction_read_only`.
+/// Fails a transaction that may not write. `SET TRANSACTION READ WRITE` would override an
+/// operator's `default_transaction_read_only`.
 #[cfg(feature = "replication")]
 const REJECT_READ_ONLY: &str = "DO $$ BEGIN
     IF current_setting('transaction_read_only') = 'on' THEN
