@@ -80,7 +80,7 @@ async fn new_name_period_or_offset_runs_at_once() {
 async fn shortest_period_gets_each_run() {
     let calendar = Calendar::new();
     let job = calendar.job(Schedule::every(SECOND), &MemoryStore::default());
-    let starts = calendar.run(job, 300 * SECOND - SECOND / 2, succeed).await;
+    let starts = calendar.run(job, 299 * SECOND + SECOND / 2, succeed).await;
     assert!(starts.into_iter().eq((0..300).map(Duration::from_secs)));
 }
 

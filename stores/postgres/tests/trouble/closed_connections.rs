@@ -85,11 +85,11 @@ async fn each_tick_runs_once_although_idle_sessions_end() {
     let hold = Duration::from_secs(3);
     for tick in 0..3 {
         let tries = nodes.iter().map(|node| node.lead_once(hold, async |_| ()));
-        let ran = join_all(tries).await;
-        let runs = ran.into_iter().filter_map(Result::unwrap).count();
+        let outputs = join_all(tries).await;
+        let runs = outputs.into_iter().filter_map(Result::unwrap).count();
         assert_eq!(runs, 1, "tick {tick}");
-        let held = "mainstay.leases WHERE holder IS NOT NULL";
-        eventually(async || count(&admin, held).await == 0).await;
+        let leaders = "mainstay.leases WHERE holder IS NOT NULL";
+        eventually(async || count(&admin, leaders).await == 0).await;
         terminate_others(&admin).await;
     }
 }
@@ -107,9 +107,9 @@ async fn request_that_may_begin_a_term_is_not_sent_again() {
     admin.batch_execute(end_the_session).await.unwrap();
     let database = Database::new(sqlx_pool(postgres.server.address(), 2));
     let lease = PostgresLease::new(&database, "a").unwrap();
-    let failed = lease.timing(timing(60)).acquire(None).await;
-    let is_unavailable = matches!(failed, Err(AcquireError::Unavailable { .. }));
-    assert!(is_unavailable, "{failed:?}");
+    let result = lease.timing(timing(60)).acquire(None).await;
+    let is_unavailable = matches!(result, Err(AcquireError::Unavailable { .. }));
+    assert!(is_unavailable, "{result:?}");
     let once = "takes WHERE is_called AND last_value = 1";
     assert_eq!(count(&admin, once).await, 1);
 }
