@@ -201,13 +201,13 @@ impl<S, M: Sampler> TraceClient<S, M> {
         };
         shared.counters.count(origin);
         let id_field = if forwards { "parent_id" } else { "span_id" };
-        // A span with only `trace_id` belongs to a whole request or job. A text log would append
+        // A span with only `trace_id` belongs to a whole request or task. A text log would append
         // the id to it for each attempt, and a call with another trace would replace its id.
         telemetry::record(
             [("trace_id", &call.trace_id()), (id_field, &call.span_id())],
             Some(id_field),
         );
-        call.inject(request);
+        call.inject_unique(request);
         if shared.carries_baggage {
             let current = || Some(Baggage::current()).filter(|baggage| !baggage.is_empty());
             let attached = request.attached::<Baggage>().cloned();

@@ -6,6 +6,7 @@ mod cached_method;
 mod empty_stream;
 mod error_pages;
 mod fixtures;
+mod header_table;
 mod http_stack;
 mod margin;
 mod max_time;

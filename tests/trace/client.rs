@@ -54,6 +54,20 @@ async fn existing_trace_headers_are_replaced_by_one_of_each() {
     assert!(seen.all("tracestate").is_empty());
 }
 
+/// HTTP/2 keeps a sensitive header out of its table. A server's log still shows the value.
+#[tokio::test]
+async fn only_the_parent_that_a_client_sends_is_sensitive() {
+    let mut incoming = Request::default();
+    let context = TraceContext::extract(&request([("traceparent", PARENT), ("tracestate", "a=1")]));
+    incoming.extensions_mut().insert(context.unwrap());
+    let sent = through(&client(), incoming).await.headers;
+    assert!(sent["traceparent"].is_sensitive());
+    assert!(!sent["tracestate"].is_sensitive());
+
+    let handled = through(&TraceServerLayer::new("api"), Request::default()).await;
+    assert!(!handled.headers["traceparent"].is_sensitive());
+}
+
 #[tokio::test(start_paused = true)]
 async fn each_retry_attempt_has_its_own_span_id() {
     let retry = RetryConfig::default()
