@@ -10,6 +10,7 @@ macro_rules! quoted {
 }
 
 mod backend;
+mod payment;
 mod situations;
 
 mod choices {
