@@ -19,7 +19,12 @@ async fn client_that_retries_unavailable_orders_once() {
         pending::<Result<http::Response<Body>, Infallible>>()
     });
     let timeout = TimeoutLayer::grpc("stock", Duration::from_secs(2)).unwrap();
-    let server = (MapResponseLayer::new(own_status), grpc::server(timeout)).layer(order);
+    let add_metadata = MapResponseLayer::new(|mut response: http::Response<Body>| {
+        response.headers_mut().insert("shop", 7.into());
+        response
+    });
+    let own = MapResponseLayer::new(own_message);
+    let server = (own, add_metadata, grpc::server(timeout)).layer(order);
 
     let all = IdempotentMethods::new(["/grpc.health.v1.Health/*"]).unwrap();
     let stack = Stack::tonic_client("stock", all).retry_codes([Code::Unavailable]);
@@ -31,4 +36,5 @@ async fn client_that_retries_unavailable_orders_once() {
     assert_eq!(ORDERS.load(Relaxed), 1);
     assert_eq!(status.code(), Code::DeadlineExceeded);
     assert_eq!(status.message(), "too slow");
+    assert_eq!(status.metadata().get("shop").unwrap(), "7");
 }
