@@ -1,4 +1,4 @@
-//! Prints the time that each layer adds to a call, beside tower's layer for the same job.
+//! Prints the time that each layer adds to a call, beside tower's layer for the same task.
 //!
 //! `cargo bench` runs it. `cargo bench --bench patterns` has all cases, with their allocations.
 

@@ -96,10 +96,10 @@ pub fn stacks() -> Vec<(&'static str, MakeClient)> {
         ),
         ("**`Stack::client`**", behind(stack.build().expect("valid"))),
         (
-            "the same job with tower-resilience",
+            "the same case with tower-resilience",
             peers::tower_resilience_client(true),
         ),
-        ("the same job with seatbelt", peers::seatbelt_client(true)),
+        ("the same case with seatbelt", peers::seatbelt_client(true)),
         ("**retry, bulkhead, breaker, timeout**", behind(four)),
         (
             "these four with tower-resilience",

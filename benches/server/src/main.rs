@@ -36,7 +36,7 @@ cargo run --release -- COMMAND
 
 The tables are client, server, client-layers, server-layers, reqwest, local, balance, function,
 keyed, route, tonic-server and tonic-client. Default: all.
-All but `profile` write their tables into the docs. With `--show` they only print them.
+A table that docs/measurements/server.md has is replaced there. With `--show` it is only printed.
 ";
 
 /// Whether all crates are built with metrics.

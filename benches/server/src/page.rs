@@ -80,7 +80,7 @@ fn markdown(
     text
 }
 
-/// Prints a table, and replaces the text after its marker if a page has that marker.
+/// Prints a table, and replaces the text after its marker if the page has that marker.
 pub fn publish(name: &str, text: &str, writes: bool) {
     let metrics = if HAS_METRICS { "" } else { ", no metrics" };
     publish::table(&format!("benches/server: {name}{metrics}"), text, writes);

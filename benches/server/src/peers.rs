@@ -1,4 +1,4 @@
-//! The layers of other crates, set up for the jobs of ours.
+//! The layers of other crates, set up to do the same work as ours.
 //!
 //! Retry and breaker treat errors and responses of the class 5xx as failures, as ours do.
 
@@ -44,7 +44,7 @@ const DEADLINE_HEADER: &str = "x-request-timeout-ms";
 
 /// The work of a server's layers.
 #[derive(Clone, Copy)]
-pub enum Job {
+pub enum Case {
     /// Bulkhead and timeout.
     TwoLayers,
     /// Also a trace. The caller's deadline is removed, as in a default `Stack::server`.
@@ -254,17 +254,17 @@ pub fn tower_server() -> Router {
 
 /// The body gets no limit. `Stack::server` limits it only by a caller's deadline, and the measured
 /// requests have none.
-pub fn tower_resilience_server(job: Job) -> Router {
+pub fn tower_resilience_server(case: Case) -> Router {
     let respond = HandleErrorLayer::<_, ()>::new(unavailable);
     let timeout = TimeLimiterLayer::builder().timeout_fn(time_left);
     let layers = (respond, bulkhead(), timeout.name("api").build());
-    match job {
-        Job::TwoLayers => app().layer(layers),
-        Job::Default => {
+    match case {
+        Case::TwoLayers => app().layer(layers),
+        Case::Default => {
             let read = MapRequestLayer::new(|request| remove_deadline(trace(request)));
             app().layer((read, layers))
         }
-        Job::Deadline => {
+        Case::Deadline => {
             let read = MapRequestLayer::new(|request| deadline(trace(request)));
             app().layer((read, layers))
         }
@@ -272,7 +272,7 @@ pub fn tower_resilience_server(job: Job) -> Router {
 }
 
 /// The same with seatbelt, and tower's limit.
-pub fn seatbelt_server(job: Job) -> Router {
+pub fn seatbelt_server(case: Case) -> Router {
     let respond = HandleErrorLayer::<_, ()>::new(unavailable);
     let timeout = seatbelt::timeout::Timeout::layer("timeout", &context())
         .timeout(servers::LIMIT)
@@ -284,13 +284,13 @@ pub fn seatbelt_server(job: Job) -> Router {
     let errors = MapErrLayer::new(BoxError::from);
     let limit = (count("limit"), LoadShedLayer::new(), limit());
     let layers = (respond, limit, count("timeout"), timeout, errors);
-    match job {
-        Job::TwoLayers => app().layer(layers),
-        Job::Default => {
+    match case {
+        Case::TwoLayers => app().layer(layers),
+        Case::Default => {
             let read = MapRequestLayer::new(|request| remove_deadline(trace(request)));
             app().layer((read, layers))
         }
-        Job::Deadline => {
+        Case::Deadline => {
             let read = MapRequestLayer::new(|request| deadline(trace(request)));
             app().layer((read, count("deadline"), layers))
         }

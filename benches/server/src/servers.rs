@@ -17,7 +17,7 @@ use mainstay::timeout::TimeoutLayer;
 use mainstay::trace::TraceServerLayer;
 use tower::util::MapRequestLayer;
 
-use crate::peers::{self, Job};
+use crate::peers::{self, Case};
 
 pub const RESPONSE: &str = "hello\n";
 pub const LIMIT: Duration = Duration::from_secs(30);
@@ -43,33 +43,33 @@ pub fn stacks() -> Vec<(&'static str, Router)> {
         ),
         ("**`Stack::server`**", app().layer(default)),
         (
-            "the same job with tower-resilience",
-            peers::tower_resilience_server(Job::Default),
+            "the same case with tower-resilience",
+            peers::tower_resilience_server(Case::Default),
         ),
         (
-            "the same job with seatbelt",
-            peers::seatbelt_server(Job::Default),
+            "the same case with seatbelt",
+            peers::seatbelt_server(Case::Default),
         ),
         (
             "**`Stack::server` with `read_deadline`**",
             app().layer(stack),
         ),
         (
-            "the same job with tower-resilience",
-            peers::tower_resilience_server(Job::Deadline),
+            "the same case with tower-resilience",
+            peers::tower_resilience_server(Case::Deadline),
         ),
         (
-            "the same job with seatbelt",
-            peers::seatbelt_server(Job::Deadline),
+            "the same case with seatbelt",
+            peers::seatbelt_server(Case::Deadline),
         ),
         ("**bulkhead, timeout**", behind!(bulkhead, timeout)),
         (
             "these two with tower-resilience",
-            peers::tower_resilience_server(Job::TwoLayers),
+            peers::tower_resilience_server(Case::TwoLayers),
         ),
         (
             "these two with seatbelt",
-            peers::seatbelt_server(Job::TwoLayers),
+            peers::seatbelt_server(Case::TwoLayers),
         ),
     ]
 }
