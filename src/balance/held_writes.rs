@@ -1,18 +1,92 @@
-//! Finds the tier that a keyed write must stay in, and warns that the write cannot fail over.
+//! Decides on keyed writes, which must stay in one tier, and warns that they cannot fail over.
+//!
+//! An ejection assumes that calls have another place to go. A held write has none, so each one that
+//! is rejected is lost. So writes test their tier far sooner than the probes of an ejection do.
 
 use std::time::Duration;
 
 use crate::context::WriteKey;
 use crate::telemetry::{Labels, warning};
 use crate::time::{self, Instant};
+use crate::value::hash::mix;
 
-use super::policy::{Policy, Ticket};
+use super::ejection::AttemptOutcome;
+use super::member::Member;
+use super::policy::{PickRequest, Policy, Ticket};
 use super::pool::State;
 
 /// The shortest time between two warnings about an unavailable tier.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The time between two writes that test a tier. It is the length of a first ejection.
+const TEST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Decides whether a tier without a serving endpoint gets a held write.
+#[derive(Debug, Default)]
+pub(super) struct WriteTests {
+    /// The time of the last failure or test.
+    last: Option<Instant>,
+    /// True if the last failure may be the fault of its request, as a 500 may.
+    may_be_request_fault: bool,
+}
+
+impl WriteTests {
+    pub(super) const fn record_failure(&mut self, outcome: AttemptOutcome, now: Instant) {
+        self.last = Some(now);
+        self.may_be_request_fault = matches!(outcome, AttemptOutcome::Failure(_));
+    }
+
+    /// Returns true if a test is due, and records it. Each call in flight adds one interval, so
+    /// that the tests of a hung tier do not fill a bulkhead.
+    fn begin(&mut self, in_flight: u32, now: Instant) -> bool {
+        let interval = TEST_INTERVAL.saturating_mul(in_flight.saturating_add(1));
+        let is_due = self
+            .last
+            .is_none_or(|last| now.saturating_duration_since(last) >= interval);
+        if is_due {
+            self.last = Some(now);
+        }
+        is_due
+    }
+}
+
 impl Policy {
+    /// Chooses the endpoint of a held write whose tier is ejected, excluded by checks, or drained.
+    #[cold]
+    pub(super) fn pick_unavailable(
+        &mut self,
+        request: &PickRequest,
+        now: Instant,
+    ) -> Option<usize> {
+        let number = request.tier?;
+        let tier = self.tiers.get_mut(usize::from(number))?;
+        // A few bad requests can eject an endpoint. Only a longer streak shows that it is down.
+        let may_be_healthy = tier.write_tests.may_be_request_fault
+            && tier.consecutive_failures > 0
+            && !tier.is_down(self.config.eject_after);
+        let admits_write =
+            request.insists || may_be_healthy || tier.write_tests.begin(tier.in_flight, now);
+        // A check can be wrong, so one write tests an endpoint that no call has failed at.
+        let is_untested = |it: &Member| it.consecutive_failures == 0 && it.in_flight == 0;
+        let is_open = |it: &Member| admits_write || !it.is_ejected() || is_untested(it);
+        let members = self.members.iter().enumerate();
+        let own = members.filter(|(_, it)| it.listing.tier == number && is_open(it));
+        let best = own.min_by_key(|(_, it)| {
+            let is_tried = request.tried.contains(it.id);
+            let is_excluded = it.check_state.is_excluded;
+            let random = mix(it.hash, request.key.unwrap_or(request.seed));
+            // The fewest failures come first, so that the tests reach each endpoint in turn.
+            (
+                it.weight == 0,
+                is_tried,
+                is_excluded,
+                it.consecutive_failures,
+                random,
+            )
+        });
+        best.map(|(index, _)| index)
+    }
+
     /// Returns the only tier that may get this write.
     pub(super) fn tier_of(&self, write: &WriteKey) -> Option<u8> {
         match write {
@@ -24,7 +98,7 @@ impl Policy {
 }
 
 impl State {
-    /// Records that a keyed write goes to the endpoint of `ticket`. Returns the warning that is due.
+    /// Records that a keyed write goes to the endpoint of `ticket`. Returns a warning that is due.
     pub(super) fn record_write(
         &mut self,
         write: &WriteKey,

@@ -121,8 +121,9 @@ impl<S, K, F, X> Balance<S, K, F, X> {
     /// The first tier gets all [writes with your own key](super#keyed-writes). The balancer cannot
     /// see which provider an endpoint belongs to, so **such a write can run twice** in two cases:
     ///
-    /// - You put another provider into tier 0. A running write follows it there, and so does a
-    ///   later call with the same key. Settle the open writes before you change the provider.
+    /// - You put another provider into tier 0, even the former standby. A running write follows it
+    ///   there, also with a generated key, and so does a later call with the same key. Settle the
+    ///   open writes before you change the provider.
     /// - A process starts with a list that lacks tier 0. It uses the next tier as its first. Keep
     ///   tier 0 in the list while its endpoints are down.
     ///

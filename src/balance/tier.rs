@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::time::Instant;
 
 use super::choice::Candidates;
+use super::held_writes::WriteTests;
 use super::member::{Member, SPORADIC_FAILURE_SHARE, State};
 
 /// The weight of one result in the moving averages of a tier.
@@ -41,6 +42,7 @@ pub(super) struct Tier {
     pub(super) calls_until_probe: u32,
     pub(super) in_flight: u32,
     pub(super) consecutive_failures: u32,
+    pub(super) write_tests: WriteTests,
     /// The mean duration of successes, in seconds. Zero before the first one.
     pub(super) latency: f64,
     /// The lowest mean latency since the checks excluded an endpoint. A queue raises the current

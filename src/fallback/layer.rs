@@ -103,8 +103,8 @@ impl Shared {
                 self.calls.labels(),
                 "a keyed write will not fail over",
                 format_args!(
-                    "a write with your own idempotency key never goes to the second service, and \
-                    fails while the first is down. Set `shared_keys` to true if both services \
+                    "a write that comes with an idempotency key never goes to the second service, \
+                    and fails while the first is down. Set `shared_keys` to true if both services \
                     share their keys, and otherwise to false"
                 ),
             );

@@ -15,8 +15,8 @@ use super::layer::Shared;
 const MESSAGE: &str = "the balancer's tier for this idempotency key is not serving; \
     set `shared_keys` if all tiers share their keys";
 
-/// Polls an attempt, and rejects it if a balancer asks for that. A job's layer never does so,
-/// because the job must get the write's error instead of being cancelled.
+/// Polls an attempt, and rejects it if a balancer asks for that. The layer around a function never
+/// does so, because the function must get the write's error instead of being cancelled.
 #[inline]
 pub(super) fn poll_unless_blocked<Req, S, T, E: StackError>(
     layer: &Shared<S>,
@@ -25,10 +25,14 @@ pub(super) fn poll_unless_blocked<Req, S, T, E: StackError>(
     if !is_http_request::<Req>() {
         return poll();
     }
-    // Another call of the same job may have left its request here.
+    // Another call of the same function may have left its request here.
     TriedEndpoints::set_blocked(false);
     let polled = poll();
     if polled.is_ready() || !TriedEndpoints::set_blocked(false) {
+        return polled;
+    }
+    // A batch waits for the end of an outage. A quick rejection would lose all its remaining items.
+    if *layer.settings().get().max_waiting > 0 {
         return polled;
     }
     // An earlier call may have sent the key, so the caller must not pay elsewhere.

@@ -24,15 +24,18 @@ async fn time_left_inside(stack: impl Into<FunctionStack>) -> Option<Duration> {
 #[tokio::test(start_paused = true)]
 async fn deadline_of_code_file_or_handle_reaches_nested_calls() {
     let total = 2 * SECOND;
-    let in_code = Stack::plain_client("job").deadline(total).build().unwrap();
+    let in_code = Stack::plain_client("workflow")
+        .deadline(total)
+        .build()
+        .unwrap();
     assert_eq!(time_left_inside(in_code).await, Some(total));
 
     let registry = Registry::new();
-    registry.load_text("file", Ok(b"job.deadline = '2s'"));
-    let in_file = Stack::plain_client("job").registry(&registry).build();
+    registry.load_text("file", Ok(b"workflow.deadline = '2s'"));
+    let in_file = Stack::plain_client("workflow").registry(&registry).build();
     assert_eq!(time_left_inside(in_file.unwrap()).await, Some(total));
 
-    let by_handle = Stack::plain_client("job").build().unwrap();
+    let by_handle = Stack::plain_client("workflow").build().unwrap();
     let config = DeadlineConfig::from(total);
     by_handle.handle().reconfigure([config.into()]).unwrap();
     assert_eq!(time_left_inside(by_handle).await, Some(total));
@@ -40,7 +43,7 @@ async fn deadline_of_code_file_or_handle_reaches_nested_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn stack_without_a_deadline_sets_none_and_keeps_the_callers() {
-    let stack = FunctionStack::from(Stack::plain_client("job").build().unwrap());
+    let stack = FunctionStack::from(Stack::plain_client("workflow").build().unwrap());
     assert_eq!(time_left_inside(stack.clone()).await, None);
     let within_a_second = Deadline::within(SECOND).scope(time_left_inside(stack));
     assert_eq!(within_a_second.await, Some(SECOND));

@@ -4,11 +4,12 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use futures::future::join_all;
 use http::Request;
 use mainstay::balance::{Balance, BalanceConfig, BalanceLayer, Endpoint};
 use mainstay::fallback::{self, FallbackConfig};
 use mainstay::replay::ByClone;
-use mainstay::stack::{FunctionStack, Registry};
+use mainstay::stack::{FunctionStack, Preset, Registry, Stack};
 use mainstay::{Executed, Kind};
 use test_support::{Events, MS, SECOND, rejection};
 use tokio::time::{Instant, sleep};
@@ -17,7 +18,8 @@ use tower::{ServiceExt as _, service_fn};
 use crate::backend::Step::{Hangs, LosesResponse, Refuses, Responds, Succeeds};
 use crate::backend::{Backend, Call, READ, Step, WRITE, keyed};
 use crate::clients::{
-    Client, Transport, boxed, client, hedged_client, http_stack, plain_stack, status_of, transport,
+    Client, Transport, boxed, client, hedged_client, http_stack, plain_stack, send_with, status_of,
+    transport,
 };
 
 const UNDECLARED: &str = "a keyed write will not fail over";
@@ -103,11 +105,8 @@ async fn write_fails_at_once_until_its_tier_is_back() {
 
             // Only writes follow, so they must bring the tier back themselves.
             regions.is_down.store(false, Relaxed);
-            for id in 1..40 {
-                sleep(SECOND / 4).await;
-                status_of(&client, write(id)).await;
-            }
-            for id in 40..60 {
+            sleep(SECOND).await;
+            for id in 1..20 {
                 assert_eq!(status_of(&client, write(id)).await, Some(200), "{fault:?}");
             }
             assert!(
@@ -122,13 +121,108 @@ async fn write_fails_at_once_until_its_tier_is_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn job_gets_the_rejection_instead_of_being_cancelled() {
+async fn writes_succeed_one_second_after_a_long_outage() {
+    for pause in [SECOND / 10, 10 * SECOND, 60 * SECOND] {
+        let regions = Regions::new(Refuses);
+        let client = client(http_stack(), regions.balancer(BalanceConfig::default()));
+        regions.is_down.store(true, Relaxed);
+        let start = Instant::now();
+        for id in 0..300 {
+            assert_eq!(status_of(&client, write(id)).await, None);
+            sleep(pause).await;
+        }
+        let attempts = regions.first.attempts().len() as u64;
+        assert!(attempts <= start.elapsed().as_secs() + 15, "{attempts}");
+
+        regions.is_down.store(false, Relaxed);
+        sleep(SECOND).await;
+        assert_eq!(status_of(&client, write(300)).await, Some(200), "{pause:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn tests_of_a_hung_tier_hold_few_permits() {
+    let regions = Regions::new(Hangs);
+    let stack = http_stack().timeout(30 * SECOND).bulkhead(12);
+    let client = client(stack, regions.balancer(BalanceConfig::default()));
+    regions.fail(&client).await;
+    for id in 0..1_000 {
+        tokio::spawn(client.clone().oneshot(write(id)));
+        sleep(SECOND / 5).await;
+    }
+    for id in 0..10 {
+        assert_eq!(status_of(&client, Call::read(id).http()).await, Some(200));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn few_bad_writes_cost_no_good_ones() {
+    let is_bad = |id| id % 50 >= 43;
+    let step = move |call: Call, _| {
+        (
+            MS,
+            if is_bad(call.id) {
+                Responds(500)
+            } else {
+                Succeeds
+            },
+        )
+    };
+    let mut regions = Regions::new(Refuses);
+    regions.first = Backend::from_fn(step);
+    let client = client(http_stack(), regions.balancer(BalanceConfig::default()));
+    for id in 0..500 {
+        let status = if is_bad(id) { 500 } else { 200 };
+        assert_eq!(status_of(&client, write(id)).await, Some(status), "{id}");
+        sleep(SECOND / 10).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn batch_waits_for_its_tier_and_loses_no_write() {
+    for outage in [SECOND / 5, 30 * SECOND] {
+        let regions = Regions::new(Refuses);
+        let stack = Stack::preset(Preset::Batch, "till");
+        let client = client(stack, regions.balancer(BalanceConfig::default()));
+        let workers = (0..20).map(async |worker| {
+            for id in worker * 20..(worker + 1) * 20 {
+                assert_eq!(status_of(&client, write(id)).await, Some(200), "{outage:?}");
+            }
+        });
+        regions.is_down.store(true, Relaxed);
+        tokio::join!(join_all(workers), async {
+            sleep(outage).await;
+            regions.is_down.store(false, Relaxed);
+        });
+        assert_eq!(regions.standby.runs(), 0);
+    }
+}
+
+#[tokio::test]
+async fn send_with_reports_that_a_rejected_write_may_have_run() {
+    let url = |url| Endpoint::url(url).unwrap();
+    let (first, standby) = (
+        url("http://first.invalid"),
+        url("http://standby.invalid").tier(1),
+    );
+    let layer = BalanceLayer::http("till", [first], BalanceConfig::default()).unwrap();
+    layer.replace([standby]).unwrap();
+    let stack = http_stack().balance(layer).build().unwrap().into();
+    let error = send_with(&stack, write(0).try_into().unwrap())
+        .await
+        .unwrap_err();
+    assert_eq!(error.rejection().unwrap().kind(), Kind::NotReady);
+    assert_eq!(error.executed(), Executed::Unknown);
+}
+
+#[tokio::test(start_paused = true)]
+async fn function_gets_the_rejection_instead_of_being_cancelled() {
     let regions = Regions::new(Refuses);
     let client = client(http_stack(), regions.balancer(BalanceConfig::default()));
     regions.fail(&client).await;
-    let job = FunctionStack::from(plain_stack().retry(3).build().unwrap());
+    let workflow = FunctionStack::from(plain_stack().retry(3).build().unwrap());
     let steps = async || Ok::<_, io::Error>(rejection(client.clone().oneshot(write(0)).await));
-    assert_eq!(job.run(steps).await.unwrap().kind(), Kind::NotReady);
+    assert_eq!(workflow.run(steps).await.unwrap().kind(), Kind::NotReady);
 }
 
 #[tokio::test(start_paused = true)]
@@ -232,8 +326,8 @@ async fn first_healthy_write_warns_unless_the_fallback_is_set() {
         ("till.fallback.shared_keys = false", 0),
         ("till.fallback.shared_keys = true", 0),
     ] {
-        let events = Events::capture();
         let client = Regions::new(Refuses).with_fallback(&registry_with(file));
+        let events = Events::capture();
         status_of(&client, keyed(READ.http())).await;
         status_of(&client, WRITE.http()).await;
         assert_eq!(events.warnings_with(""), [""; 0]);

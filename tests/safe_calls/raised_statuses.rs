@@ -128,10 +128,10 @@ async fn generated_key_is_not_new_in_a_second_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn job_retries_a_raised_409_if_it_accepts_the_rejection() {
+async fn workflow_retries_a_raised_409_if_it_accepts_the_rejection() {
     let step = "let the predicate of `run_if` accept `Kind::OutcomeUnknown`";
     assert!(include_str!("../../CHANGELOG.md").contains(step));
-    let job = FunctionStack::from(Stack::plain_client("job").retry(5).build().unwrap());
+    let workflow = FunctionStack::from(Stack::plain_client("workflow").retry(5).build().unwrap());
     for takes_step in [false, true] {
         let is_transient = |error: &reqwest_middleware::Error| match error {
             reqwest_middleware::Error::Reqwest(error) => error.is_status(),
@@ -143,6 +143,9 @@ async fn job_retries_a_raised_409_if_it_accepts_the_rejection() {
         let backend = Backend::new(&[Responds(503), Responds(409), Succeeds]);
         let stack = for_reqwest(http_stack());
         let write = || send(&stack, &backend, keyed(WRITE.http()));
-        assert_eq!(job.run_if(is_transient, write).await.is_ok(), takes_step);
+        assert_eq!(
+            workflow.run_if(is_transient, write).await.is_ok(),
+            takes_step
+        );
     }
 }

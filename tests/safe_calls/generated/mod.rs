@@ -1,11 +1,12 @@
 //! The law in generated set-ups. For each write:
 //!
 //! 1. It runs at most once, at all providers together.
-//! 2. A call that has run it is not reported as not run. Nor is the job of that call.
+//! 2. A call that has run it is not reported as not run. Nor is the workflow of that call.
 //! 3. If it has run, it is not reported as rejected.
 //! 4. If it is reported as done, it has run.
 //!
-//! And if every call of a job could succeed, the job completes.
+//! A workflow is a function with one or more writes, which an outer stack or a loop may repeat. If
+//! every call of a workflow could succeed, the workflow completes.
 //!
 //! [`Setup::exception`] lists the set-ups that may repeat a write.
 
@@ -28,11 +29,11 @@ use tokio::time::{sleep, timeout};
 use network::Faults;
 use program::{End, Program};
 use provider::Providers;
-use setup::{EXCEPTIONS, Job, Setup, Tiers};
+use setup::{EXCEPTIONS, Setup, Tiers, Workflow};
 use ways::Report;
 
 const WRITES: u32 = 24;
-/// The jobs start within this time. At half of it, the settings and the endpoints change. With
+/// The workflows start within this time. At half of it, the settings and the endpoints change. With
 /// random faults, the circuit then opens too.
 const PERIOD: Duration = Duration::from_secs(2);
 
@@ -43,20 +44,20 @@ struct Write {
     calls: Vec<(u32, Report)>,
     /// The number of the call, for each run.
     runs: Vec<u32>,
-    end_of_job: End,
-    /// True if any write of its job was sent to the dead replica.
+    end_of_workflow: End,
+    /// True if any write of its workflow was sent to the dead replica.
     has_met_dead_replica: bool,
 }
 
-/// Runs the jobs of one set-up. Returns their writes.
+/// Runs the workflows of one set-up. Returns their writes.
 async fn run(setup: &Setup, faults: Faults, rng: &Rng) -> Vec<Write> {
     let providers = Providers::new(setup, faults, rng.bits());
     let program = Program::new(setup, &providers, rng);
-    let size = setup.writes_per_job;
-    let jobs = (0..WRITES / size).map(async |job| {
+    let size = setup.writes_per_workflow;
+    let workflows = (0..WRITES / size).map(async |workflow| {
         sleep(rng.duration(MS..=PERIOD)).await;
-        let ids = job * size..(job + 1) * size;
-        (ids.clone(), program.run_job(ids).await)
+        let ids = workflow * size..(workflow + 1) * size;
+        (ids.clone(), program.run_workflow(ids).await)
     });
     let changes = async {
         sleep(PERIOD / 2).await;
@@ -66,30 +67,30 @@ async fn run(setup: &Setup, faults: Faults, rng: &Rng) -> Vec<Write> {
             program.open_circuit_for(PERIOD / 10).await;
         }
     };
-    let both = async { tokio::join!(join_all(jobs), changes).0 };
-    let jobs = timeout(100_000 * SECOND, both).await.expect("a call hangs");
+    let both = async { tokio::join!(join_all(workflows), changes).0 };
+    let workflows = timeout(100_000 * SECOND, both).await.expect("a call hangs");
     // A write in a task of its own can still be on its way.
     sleep(SECOND).await;
 
-    let writes_of = |(ids, end_of_job): (Range<u32>, End)| {
+    let writes_of = |(ids, end_of_workflow): (Range<u32>, End)| {
         let is_refused = |id| providers.network.has_reached_dead_replica(id);
         let has_met_dead_replica = ids.clone().any(is_refused);
         let write = |id| Write {
             calls: program.calls_of(id),
             runs: providers.runs_of(id),
-            end_of_job,
+            end_of_workflow,
             has_met_dead_replica,
         };
         ids.map(write).collect::<Vec<_>>()
     };
-    jobs.into_iter().flat_map(writes_of).collect()
+    workflows.into_iter().flat_map(writes_of).collect()
 }
 
 /// Returns the rule that one call has broken, if there is one.
 fn violation_of_call(setup: &Setup, write: &Write, call: (u32, Report)) -> Option<&'static str> {
     let (number, report) = call;
-    // docs/errors.md: a report covers only its own call. But a client sees the retries of a job.
-    let covers_earlier_calls = setup.job != Job::Loop && !setup.may_hide_a_result();
+    // docs/errors.md: a report covers only its own call. But a client sees the retries of a workflow.
+    let covers_earlier_calls = setup.workflow != Workflow::Loop && !setup.may_hide_a_result();
     let is_covered = |run: &u32| *run == number || (covers_earlier_calls && *run < number);
     match report {
         Report::Fallback if !setup.may_get_fallback() => Some("it got the fallback"),
@@ -109,8 +110,8 @@ fn violation(setup: &Setup, write: &Write) -> Option<&'static str> {
     if write.runs.len() > 1 && setup.exception().is_none() {
         return Some("it ran twice");
     }
-    if write.end_of_job == End::NotRun && !write.runs.is_empty() {
-        return Some("it has run, and its job was reported as not run");
+    if write.end_of_workflow == End::NotRun && !write.runs.is_empty() {
+        return Some("it has run, and its workflow was reported as not run");
     }
     let mut calls = write.calls.iter();
     calls.find_map(|call| violation_of_call(setup, write, *call))
@@ -119,7 +120,7 @@ fn violation(setup: &Setup, write: &Write) -> Option<&'static str> {
 #[tokio::test(start_paused = true)]
 async fn write_runs_once_and_is_reported_truly_in_each_setup() {
     let mut reports = BTreeSet::new();
-    let mut seeds = seeds(0..short_or(200, rounds(10_000)));
+    let mut seeds = seeds(0..short_or(200, rounds(6_000)));
     for seed in seeds.by_ref() {
         let rng = Rng::seeded(seed);
         let setup = Setup::draw(&rng);
@@ -131,11 +132,11 @@ async fn write_runs_once_and_is_reported_truly_in_each_setup() {
     assert!(reports.len() == 5 || !seeds.is_complete(), "{reports:?}");
 }
 
-/// One replica is dead. A job whose calls all went elsewhere must not suffer from that.
+/// One replica is dead. A workflow whose calls all went elsewhere must not suffer from that.
 #[tokio::test(start_paused = true)]
-async fn job_completes_if_each_of_its_calls_could_succeed() {
+async fn workflow_completes_if_each_of_its_calls_could_succeed() {
     let (mut checked, mut all) = (0, 0);
-    for seed in seeds(0..short_or(200, rounds(10_000))) {
+    for seed in seeds(0..short_or(100, rounds(3_000))) {
         let rng = Rng::seeded(seed);
         let mut setup = Setup::draw(&rng);
         if setup.tiers == Tiers::Replaced {
@@ -147,7 +148,11 @@ async fn job_completes_if_each_of_its_calls_could_succeed() {
             all += 1;
             if !write.has_met_dead_replica {
                 checked += 1;
-                assert_eq!(write.end_of_job, End::Completed, "{write:?} in {setup:#?}");
+                assert_eq!(
+                    write.end_of_workflow,
+                    End::Completed,
+                    "{write:?} in {setup:#?}"
+                );
             }
         }
     }

@@ -1,4 +1,4 @@
-//! The program of a set-up: a job around the writes of a client.
+//! The program of a set-up: a workflow around the writes of a client.
 
 use std::ops::Range;
 use std::sync::Mutex;
@@ -14,11 +14,11 @@ use test_support::MS;
 use tokio::time::sleep;
 
 use super::provider::{CALL_NUMBER, Providers};
-use super::setup::{Job, Key, Setup, Way};
+use super::setup::{Key, Setup, Way, Workflow};
 use super::ways::{Client, Parts, Report};
 use crate::backend::Call;
 
-/// The reason why an attempt of a job has failed.
+/// The reason why an attempt of a workflow has failed.
 #[derive(Debug, PartialEq, thiserror::Error)]
 enum Failure {
     #[error("the call has not run")]
@@ -29,19 +29,19 @@ enum Failure {
     Deadlock,
 }
 
-/// The end of one job.
+/// The end of one workflow.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum End {
     Completed,
     Failed,
-    /// The job's stack has reported `Executed::No`.
+    /// The workflow's stack has reported `Executed::No`.
     NotRun,
 }
 
 pub(super) struct Program {
     setup: Setup,
     registry: Registry,
-    job: FunctionStack,
+    workflow: FunctionStack,
     client: Client,
     /// The id of the write and the report, for each call so far.
     calls: Mutex<Vec<(u32, Report)>>,
@@ -50,10 +50,14 @@ pub(super) struct Program {
 impl Program {
     pub(super) fn new(setup: &Setup, providers: &Providers, rng: &Rng) -> Self {
         let registry = Registry::new();
-        let mut job = Stack::plain_client("job").map_retry(|it| it.rng(Rng::seeded(rng.bits())));
-        if matches!(setup.job, Job::Once | Job::Retries | Job::RetriesIfNotRun) {
-            // The budget lets every job retry.
-            job = job.retry(RetryConfig::from(3).budget_reserve(100));
+        let mut workflow =
+            Stack::plain_client("workflow").map_retry(|it| it.rng(Rng::seeded(rng.bits())));
+        if matches!(
+            setup.workflow,
+            Workflow::Once | Workflow::Retries | Workflow::RetriesIfNotRun
+        ) {
+            // The budget lets every workflow retry.
+            workflow = workflow.retry(RetryConfig::from(3).budget_reserve(100));
         }
         let parts = Parts {
             setup,
@@ -63,11 +67,11 @@ impl Program {
             rng: Rng::seeded(rng.bits()),
         };
         let client = parts.client();
-        let job = job.registry(&registry).build().unwrap().into();
+        let workflow = workflow.registry(&registry).build().unwrap().into();
         let program = Self {
             setup: setup.clone(),
             registry,
-            job,
+            workflow,
             client,
             calls: Mutex::default(),
         };
@@ -90,10 +94,10 @@ impl Program {
         }
     }
 
-    /// Runs one job with the writes `ids`. If the job may resend all its writes, its last step
+    /// Runs one workflow with the writes `ids`. If it may resend all its writes, its last step
     /// fails once.
-    pub(super) async fn run_job(&self, ids: Range<u32>) -> End {
-        let is_retried = matches!(self.setup.job, Job::Retries | Job::Loop);
+    pub(super) async fn run_workflow(&self, ids: Range<u32>) -> End {
+        let is_retried = matches!(self.setup.workflow, Workflow::Retries | Workflow::Loop);
         let meets_deadlock = AtomicBool::new(is_retried && self.setup.key == Key::Own);
         let attempt = || async {
             for id in ids.clone() {
@@ -104,12 +108,16 @@ impl Program {
             }
             Ok(())
         };
-        let result = match self.setup.job {
-            Job::None => return attempt().await.map_or(End::Failed, |()| End::Completed),
-            Job::Loop => return self.resend_in_loop(attempt).await,
-            Job::Once => self.job.once(attempt).await,
-            Job::Preset | Job::Retries => self.job.run(attempt).await,
-            Job::RetriesIfNotRun => self.job.run_if(|it| *it == Failure::NotRun, attempt).await,
+        let result = match self.setup.workflow {
+            Workflow::None => return attempt().await.map_or(End::Failed, |()| End::Completed),
+            Workflow::Loop => return self.resend_in_loop(attempt).await,
+            Workflow::Once => self.workflow.once(attempt).await,
+            Workflow::Preset | Workflow::Retries => self.workflow.run(attempt).await,
+            Workflow::RetriesIfNotRun => {
+                self.workflow
+                    .run_if(|it| *it == Failure::NotRun, attempt)
+                    .await
+            }
         };
         match result {
             Ok(()) => End::Completed,
@@ -152,7 +160,7 @@ impl Program {
         }
     }
 
-    /// Returns the number of a new call. If the job cancels the call, its report stays unknown.
+    /// Returns the number of a new call. If the workflow cancels the call, its report stays unknown.
     fn begin_call(&self, id: u32) -> usize {
         let mut calls = self.calls.lock().unwrap();
         calls.push((id, Report::Unknown));

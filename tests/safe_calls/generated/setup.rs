@@ -11,9 +11,9 @@ pub(super) struct Setup {
     pub(super) retry: Option<u32>,
     /// The lines of the settings file, at the start and after a reload.
     pub(super) files: [Vec<&'static str>; 2],
-    pub(super) job: Job,
-    /// The number of writes that a job makes, one after the other.
-    pub(super) writes_per_job: u32,
+    pub(super) workflow: Workflow,
+    /// The number of writes that a workflow makes, one after the other.
+    pub(super) writes_per_workflow: u32,
     pub(super) tiers: Tiers,
     pub(super) has_hedge: bool,
     pub(super) has_fallback: bool,
@@ -61,7 +61,7 @@ pub(super) enum Method {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Key {
     None,
-    /// The program sets the key, before any job begins.
+    /// The program sets the key, before any workflow begins.
     Own,
     /// `idempotency_keys` or `keyed_writes` generates the key.
     Generated,
@@ -71,7 +71,7 @@ pub(super) enum Key {
 
 /// The code around the writes that calls them again after a failure.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Job {
+pub(super) enum Workflow {
     None,
     /// `run`, with a preset from the file.
     Preset,
@@ -155,8 +155,8 @@ pub(super) const EXCEPTIONS: [Exception; 5] = [
     ("`.hedge(..)` on a plain stack", |it| {
         it.has_hedge && it.runs_a_closure()
     }),
-    ("`.retry(3)` on a job without its own key", |it| {
-        it.job == Job::Retries && it.key != Key::Own
+    ("`.retry(3)` on a workflow without its own key", |it| {
+        it.workflow == Workflow::Retries && it.key != Key::Own
     }),
 ];
 
@@ -169,7 +169,7 @@ fn draw_file(rng: &Rng) -> Vec<&'static str> {
     if pick(rng, &[true, true, false]) {
         lines.extend(["[till.breaker]", "[till.retry]", pick(rng, &RETRY_LINES)]);
     }
-    lines.extend(["[job]", pick(rng, &PRESETS), "[job.retry]"]);
+    lines.extend(["[workflow]", pick(rng, &PRESETS), "[workflow.retry]"]);
     lines
 }
 
@@ -211,13 +211,13 @@ impl Setup {
                 Tiers::Replaced,
             ],
         };
-        let jobs = [
-            Job::None,
-            Job::Preset,
-            Job::Once,
-            Job::Retries,
-            Job::RetriesIfNotRun,
-            Job::Loop,
+        let workflows = [
+            Workflow::None,
+            Workflow::Preset,
+            Workflow::Once,
+            Workflow::Retries,
+            Workflow::RetriesIfNotRun,
+            Workflow::Loop,
         ];
         let wrappers = [
             Wrappers::None,
@@ -234,8 +234,8 @@ impl Setup {
             key: pick(rng, keys),
             retry: pick(rng, &[None, None, Some(1), Some(3)]),
             files: [draw_file(rng), draw_file(rng)],
-            job: pick(rng, &jobs),
-            writes_per_job: pick(rng, &[1, 3]),
+            workflow: pick(rng, &workflows),
+            writes_per_workflow: pick(rng, &[1, 3]),
             tiers: pick(rng, tiers),
             has_hedge: sometimes(),
             has_fallback: sometimes(),
@@ -254,9 +254,9 @@ impl Setup {
         Some(words)
     }
 
-    /// docs/retry.md: a client with `Nested::Retry` does not see the earlier attempts of its job.
+    /// docs/retry.md: a client with `Nested::Retry` does not see the earlier attempts of its workflow.
     pub(super) fn may_hide_a_result(&self) -> bool {
-        self.job == Job::Retries && self.has_line(NESTED_RETRY)
+        self.workflow == Workflow::Retries && self.has_line(NESTED_RETRY)
     }
 
     /// docs/degradation.md: with `run`, a call that did not run always gets the fallback.

@@ -1,4 +1,5 @@
-//! A job's retries keep the rules for the keyed writes of its clients.
+//! A workflow is a function with several calls that an outer stack retries. Its retries keep the
+//! rules for the keyed writes of its clients.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -42,9 +43,12 @@ impl Service {
     }
 }
 
-/// Sends `request` to each service in turn, in a job with five attempts.
-async fn job(services: &[&Service], request: Request<String>) -> Result<(), CallError<io::Error>> {
-    let job = FunctionStack::from(Stack::plain_client("job").retry(5).build().unwrap());
+/// Sends `request` to each service in turn, in a workflow with five attempts.
+async fn workflow(
+    services: &[&Service],
+    request: Request<String>,
+) -> Result<(), CallError<io::Error>> {
+    let workflow = FunctionStack::from(Stack::plain_client("workflow").retry(5).build().unwrap());
     let steps = async || {
         for service in services {
             let sent = service.client.clone().oneshot(request.clone());
@@ -52,29 +56,29 @@ async fn job(services: &[&Service], request: Request<String>) -> Result<(), Call
         }
         Ok(())
     };
-    job.run(steps).await
+    workflow.run(steps).await
 }
 
 #[tokio::test(start_paused = true)]
-async fn retry_of_a_job_stays_in_the_tier_of_its_write() {
+async fn retry_of_a_workflow_stays_in_the_tier_of_its_write() {
     for retry in [
         RetryConfig::default(),
         RetryConfig::default().enabled(false),
     ] {
         let service = Service::with_retry(&[LosesResponse, Succeeds], retry);
-        job(&[&service], keyed(WRITE.http())).await.unwrap();
+        workflow(&[&service], keyed(WRITE.http())).await.unwrap();
         assert_eq!(service.runs(), [2, 0]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn read_and_unkeyed_write_fail_over_in_a_job() {
+async fn read_and_unkeyed_write_fail_over_in_a_workflow() {
     for (request, step, runs) in [
         (READ.http(), Resets, [1, 1]),
         (WRITE.http(), Refuses, [0, 1]),
     ] {
         let service = Service::new(&[step]);
-        job(&[&service], request).await.unwrap();
+        workflow(&[&service], request).await.unwrap();
         assert_eq!(service.runs(), runs);
     }
 }
@@ -82,7 +86,7 @@ async fn read_and_unkeyed_write_fail_over_in_a_job() {
 #[tokio::test(start_paused = true)]
 async fn writes_at_four_balancers_each_stay_in_their_tier() {
     let services = [(); 4].map(|()| Service::new(&[LosesResponse, Succeeds]));
-    job(&services.each_ref(), keyed(WRITE.http()))
+    workflow(&services.each_ref(), keyed(WRITE.http()))
         .await
         .unwrap();
     let runs = services.each_ref().map(Service::runs);
@@ -90,11 +94,11 @@ async fn writes_at_four_balancers_each_stay_in_their_tier() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn job_with_writes_at_five_balancers_completes() {
+async fn workflow_with_writes_at_five_balancers_completes() {
     let healthy = [(); 4].map(|()| Service::new(&[Succeeds]));
     let last = Service::new(&[LosesResponse, Succeeds]);
     let services: Vec<_> = healthy.iter().chain([&last]).collect();
-    job(&services, keyed(WRITE.http())).await.unwrap();
+    workflow(&services, keyed(WRITE.http())).await.unwrap();
     assert_eq!(last.runs(), [2, 0]);
 }
 
@@ -110,14 +114,14 @@ async fn only_the_first_request_of_a_retry_avoids_a_success() {
             .then_some(())
             .ok_or(io::Error::other("another step has failed"))
     };
-    let job = FunctionStack::from(Stack::plain_client("job").retry(2).build().unwrap());
-    job.run(steps).await.unwrap();
+    let workflow = FunctionStack::from(Stack::plain_client("workflow").retry(2).build().unwrap());
+    workflow.run(steps).await.unwrap();
     assert_eq!(service.runs(), [39, 1]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn conflict_is_unknown_only_in_a_retry_of_the_job() {
-    let job = FunctionStack::from(Stack::plain_client("job").retry(2).build().unwrap());
+async fn conflict_is_unknown_only_in_a_retry_of_the_workflow() {
+    let workflow = FunctionStack::from(Stack::plain_client("workflow").retry(2).build().unwrap());
     for (steps, outage) in [
         (&[Responds(409)][..], None),
         (&[LosesResponse, Responds(409)], Some(Executed::Unknown)),
@@ -128,15 +132,15 @@ async fn conflict_is_unknown_only_in_a_retry_of_the_job() {
     ] {
         let client = client(http_stack(), transport(&Backend::new(steps)));
         let write = || client.clone().oneshot(keyed(WRITE.http()));
-        let response = job.run(write).await.unwrap();
+        let response = workflow.run(write).await.unwrap();
         assert_eq!(Ok::<_, tower::BoxError>(response).outage(), outage);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn read_of_a_job_leaves_the_tier_of_its_write() {
+async fn read_of_a_workflow_leaves_the_tier_of_its_write() {
     let service = Service::new(&[Succeeds, Resets]);
-    let job = FunctionStack::from(Stack::plain_client("job").retry(2).build().unwrap());
+    let workflow = FunctionStack::from(Stack::plain_client("workflow").retry(2).build().unwrap());
     // The first attempt writes, and its second read fails. The retry only reads.
     let requests = std::sync::Mutex::new(vec![
         vec![READ.http()],
@@ -149,12 +153,12 @@ async fn read_of_a_job_leaves_the_tier_of_its_write() {
         }
         Ok::<_, mainstay::Error<io::Error>>(())
     };
-    job.run(steps).await.unwrap();
+    workflow.run(steps).await.unwrap();
     assert_eq!(service.runs(), [3, 1]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn retry_of_a_long_job_still_ejects_a_broken_replica() {
+async fn retry_of_a_long_workflow_still_ejects_a_broken_replica() {
     for has_standby in [false, true] {
         let (healthy, broken) = (Backend::new(&[Succeeds]), Backend::new(&[Responds(503)]));
         let replicas = [("a", &healthy), ("b", &healthy), ("c", &broken)];
@@ -174,8 +178,9 @@ async fn retry_of_a_long_job_still_ejects_a_broken_replica() {
             while status_of(&writes, keyed(WRITE.http())).await != Some(200) {}
             Err(io::Error::other("another step has failed"))
         };
-        let job = FunctionStack::from(Stack::plain_client("job").retry(2).build().unwrap());
-        job.run(steps).await.unwrap();
+        let workflow =
+            FunctionStack::from(Stack::plain_client("workflow").retry(2).build().unwrap());
+        workflow.run(steps).await.unwrap();
         assert!(broken.runs() < 30, "{} of 300", broken.runs());
     }
 }
@@ -195,4 +200,21 @@ async fn hidden_grpc_outcome_is_unknown_but_no_failure() {
     let forwarded: http::Response<()> = status.into_http();
     let outcome = ByCode::default().classify(Ok::<_, &tower::BoxError>(&forwarded));
     assert_eq!(outcome, Outcome::Success);
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_to_another_balancer_is_not_the_first_request() {
+    let (tokens, data) = (Service::new(&[Succeeds]), Service::new(&[Succeeds]));
+    let is_retry = AtomicBool::new(false);
+    let steps = async || {
+        status_of(&tokens.client, READ.http()).await;
+        status_of(&data.client, READ.http()).await;
+        let is_valid = is_retry.swap(true, Relaxed);
+        is_valid
+            .then_some(())
+            .ok_or(io::Error::other("the body is invalid"))
+    };
+    let workflow = FunctionStack::from(Stack::plain_client("workflow").retry(2).build().unwrap());
+    workflow.run(steps).await.unwrap();
+    assert_eq!([tokens.runs(), data.runs()], [[2, 0], [1, 1]]);
 }
