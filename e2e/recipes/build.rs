@@ -63,6 +63,21 @@ const FALLBACK_CHANGES: [(&str, &str); 5] = [
     ("#[tokio::main]", ""),
 ];
 
+const SDK_PAGE: &str = "../../docs/functions.md";
+
+/// Gives the complete client an SDK that is slow or fails when a test asks for it.
+const SDK_CHANGES: [(&str, &str); 3] = [
+    (
+        "if item == 7 {",
+        "super::tests::reach_shop().await?; if item == 7 {",
+    ),
+    (
+        "Err(Error::Unavailable)",
+        "super::tests::reach_shop().await?; Err(Error::Unavailable)",
+    ),
+    ("#[tokio::main]", ""),
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     let folder = PathBuf::from(env::var("OUT_DIR")?);
     for (file, page) in PAGES {
@@ -83,6 +98,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     fs::write(folder.join("saga.rs"), saga)?;
     let fallback = changed_program(FALLBACK_PAGE, "### A second service", &FALLBACK_CHANGES)?;
     fs::write(folder.join("second-service.rs"), fallback)?;
+    let client = changed_program(SDK_PAGE, "## A complete client", &SDK_CHANGES)?;
+    fs::write(folder.join("sdk-client.rs"), client)?;
     Ok(())
 }
 

@@ -101,6 +101,13 @@ mod scatter {
     include!("../../../examples/recipes/scatter.rs");
 }
 
+#[expect(unreachable_pub, reason = "the page's module stands in for another crate")]
+mod sdk_client {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/sdk-client.rs"));
+}
+
 mod second_service {
     mod tests;
 
