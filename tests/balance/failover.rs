@@ -110,7 +110,7 @@ async fn listed_status_after_a_redirect_moves_no_post() -> Result<(), BoxError> 
 async fn listed_status_inside_a_closure_does_not_repeat_it() {
     let fleet = Fleet::new([Act::Status(402), WORKS]);
     let pool = listing(fleet.tiers(1));
-    let outer = Stack::plain_client("job").retry(3).build().unwrap();
+    let outer = Stack::plain_client("outer").retry(3).build().unwrap();
     let call = || pool.clone().oneshot(Request::new(String::new()));
     assert_eq!(outer.run(call).await.unwrap().status(), 402);
 }

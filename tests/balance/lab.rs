@@ -94,14 +94,14 @@ impl Server {
             return Err(if fails { "failed".into() } else { Full.into() });
         }
         let cancels = it.cancels;
-        let job = async move {
+        let work = async move {
             let _held = (slot, self.workers.acquire().await);
             sleep(time(work)).await;
         };
         if cancels {
-            job.await;
+            work.await;
         } else {
-            tokio::spawn(job).await?;
+            tokio::spawn(work).await?;
         }
         Ok(())
     }

@@ -30,7 +30,7 @@ struct Keys {
 impl Keys {
     fn new(switch: &Switch, registry: &Registry) -> Result<Self, ConfigError> {
         let switch = switch.clone();
-        let keys = PerKeyLayer::new("job", String::clone, 10, move |name| {
+        let keys = PerKeyLayer::new("mail", String::clone, 10, move |name| {
             let chaos = ChaosLayer::new(name.clone(), ChaosConfig::default())?;
             let stack = Stack::plain_client(name).switch(switch.layer());
             stack.chaos(chaos).build()
@@ -50,20 +50,20 @@ impl Keys {
 
 fn faults(lasts: &str, attempts: u32) -> Value {
     let chaos = json!({ "enabled": true, "fail": "100%", "lasts": lasts });
-    json!({ "job": { "chaos": chaos, "retry": attempts } })
+    json!({ "mail": { "chaos": chaos, "retry": attempts } })
 }
 
 #[test]
 fn short_form_has_the_same_effect_with_any_code() -> Result<(), BoxError> {
     for code in [true.into(), false.into(), share(10), share(10).on(false)] {
-        let (switch, registry) = (Switch::new("job", code.clone()), Registry::new());
-        let _stack = stack("job", &switch, &registry);
+        let (switch, registry) = (Switch::new("mail", code.clone()), Registry::new());
+        let _stack = stack("mail", &switch, &registry);
         for (form, expected) in [
             ("50%", share(50)),
             ("on", share(100)),
             ("off", false.into()),
         ] {
-            registry.apply(json!({ "job": { "switch": form } }))?;
+            registry.apply(json!({ "mail": { "switch": form } }))?;
             assert_eq!(switch.config(), expected, "{form} over {code:?}");
         }
         registry.apply(json!({}))?;
@@ -74,10 +74,10 @@ fn short_form_has_the_same_effect_with_any_code() -> Result<(), BoxError> {
 
 #[test]
 fn switch_that_outlives_its_stacks_reverts_to_the_code() -> Result<(), BoxError> {
-    let (switch, registry) = (Switch::new("job", share(30)), Registry::new());
-    registry.apply(json!({ "job": { "switch": "off" } }))?;
+    let (switch, registry) = (Switch::new("mail", share(30)), Registry::new());
+    registry.apply(json!({ "mail": { "switch": "off" } }))?;
     for _ in 0..3 {
-        stack("job", &switch, &registry);
+        stack("mail", &switch, &registry);
         assert!(!switch.is_on());
     }
     registry.apply(json!({}))?;
@@ -87,17 +87,17 @@ fn switch_that_outlives_its_stacks_reverts_to_the_code() -> Result<(), BoxError>
 
 #[tokio::test(start_paused = true)]
 async fn only_a_change_of_its_line_overrules_the_handle() -> Result<(), BoxError> {
-    let (switch, registry) = (Switch::new("job", true), Registry::new());
+    let (switch, registry) = (Switch::new("mail", true), Registry::new());
     let keys = Keys::new(&switch, &registry)?;
-    registry.apply(json!({ "job": { "switch": "on" } }))?;
+    registry.apply(json!({ "mail": { "switch": "on" } }))?;
     keys.handle.reconfigure([share(100).into()])?;
     switch.reconfigure(false)?;
     assert!(!keys.passes("new").await);
-    stack("job", &switch, &registry);
+    stack("mail", &switch, &registry);
     assert!(!switch.is_on());
-    registry.apply(json!({ "job": { "switch": "on", "retry": 2 } }))?;
+    registry.apply(json!({ "mail": { "switch": "on", "retry": 2 } }))?;
     assert!(!keys.passes("new").await && !keys.passes("newer").await);
-    registry.apply(json!({ "job": { "switch": "20%" } }))?;
+    registry.apply(json!({ "mail": { "switch": "20%" } }))?;
     keys.passes("newest").await;
     assert_eq!(switch.config(), share(20));
     Ok(())
@@ -122,7 +122,7 @@ fn lowest_share_of_several_tables_applies() -> Result<(), BoxError> {
 
 #[tokio::test(start_paused = true)]
 async fn later_stack_gets_only_the_rest_of_the_faults() -> Result<(), BoxError> {
-    let (switch, registry) = (Switch::new("job", true), Registry::new());
+    let (switch, registry) = (Switch::new("mail", true), Registry::new());
     for (wait, attempts, passes) in [(0, 1, false), (50, 2, false), (10, 1, true)] {
         sleep(wait * SECOND).await;
         registry.apply(faults("1m", attempts))?;
@@ -139,7 +139,7 @@ async fn later_stack_gets_only_the_rest_of_the_faults() -> Result<(), BoxError> 
 #[tokio::test(start_paused = true)]
 async fn faults_that_a_handle_stopped_stay_stopped() -> Result<(), BoxError> {
     let registry = Registry::new();
-    let keys = Keys::new(&Switch::new("job", true), &registry)?;
+    let keys = Keys::new(&Switch::new("mail", true), &registry)?;
     registry.apply(faults("1h", 1))?;
     assert!(!keys.passes("old").await);
     keys.handle.reconfigure([ChaosConfig::default().into()])?;
@@ -153,17 +153,17 @@ async fn faults_that_a_handle_stopped_stay_stopped() -> Result<(), BoxError> {
 #[tokio::test(start_paused = true)]
 async fn table_of_one_key_leaves_a_shared_switch_alone() -> Result<(), BoxError> {
     for is_known in [true, false] {
-        let (switch, registry) = (Switch::new("job", true), Registry::new());
+        let (switch, registry) = (Switch::new("mail", true), Registry::new());
         let keys = Keys::new(&switch, &registry)?;
         if is_known {
             assert!(keys.passes("bad").await);
         }
         let chaos = json!({ "enabled": true, "fail": "100%" });
         let tables = json!({ "bad": { "switch": "off", "chaos": chaos } });
-        registry.apply(json!({ "job": { "keys": tables } }))?;
+        registry.apply(json!({ "mail": { "keys": tables } }))?;
         assert!(!keys.passes("bad").await, "its own layer has changed");
         assert!(keys.passes("good").await && switch.is_on());
-        registry.apply(json!({ "job": { "switch": "off" } }))?;
+        registry.apply(json!({ "mail": { "switch": "off" } }))?;
         assert!(!switch.is_on());
     }
     Ok(())

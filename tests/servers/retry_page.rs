@@ -64,7 +64,7 @@ async fn inner_stack_retries_only_with_nested_retry() {
     let nested = Stack::client("prices").retry(RetryConfig::default().nested(Nested::Retry));
     for (builder, attempts) in [(Stack::client("prices"), 2), (nested, 6)] {
         let client = ServiceBuilder::new()
-            .layer(RetryLayer::http("job", 2).unwrap())
+            .layer(RetryLayer::http("outer", 2).unwrap())
             .layer(builder.build().unwrap())
             .service(runs.failing_server());
         client.oneshot(get_request("/")).await.unwrap();
@@ -75,7 +75,7 @@ async fn inner_stack_retries_only_with_nested_retry() {
     let nested = Stack::client("prices").retry(RetryConfig::default().nested(Nested::Retry));
     for (builder, attempts) in [(Stack::client("prices"), 1), (nested, 3)] {
         let inner = builder.build().unwrap().layer(runs.failing_server());
-        let outer: FunctionStack = Stack::plain_client("job").retry(3).build().unwrap().into();
+        let outer: FunctionStack = Stack::plain_client("outer").retry(3).build().unwrap().into();
         let call = || inner.clone().oneshot(get_request("/"));
         outer.run(call).await.unwrap();
         assert_eq!(runs.take(), attempts);

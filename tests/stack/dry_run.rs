@@ -86,7 +86,7 @@ fn settings_that_need_a_wait_contradict_a_dry_run() {
         .registry(&registry)
         .build()
         .unwrap();
-    let _job = Stack::preset(Preset::Batch, "job")
+    let _bulk = Stack::preset(Preset::Batch, "bulk")
         .registry(&registry)
         .build()
         .unwrap();
@@ -95,7 +95,7 @@ fn settings_that_need_a_wait_contradict_a_dry_run() {
         ("orders.bulkhead", "queue = 1", "`queue`"),
         ("orders.bulkhead", "max_wait = '1s'", "`queue`"),
         ("orders.bulkhead", "adaptive = true", "`adaptive`"),
-        ("job.bulkhead", "", "`retry.max_waiting`"),
+        ("bulk.bulkhead", "", "`retry.max_waiting`"),
     ] {
         let file = folder.write(format!("[{table}]\ntrial = true\n{setting}"));
         let error = registry.load(file).unwrap_err().to_string();
@@ -103,11 +103,11 @@ fn settings_that_need_a_wait_contradict_a_dry_run() {
         assert!(error.contains(&start) && error.contains(reason), "{error}");
     }
     registry
-        .load(folder.write("job.bulkhead = { trial = true, queue = 0 }"))
+        .load(folder.write("bulk.bulkhead = { trial = true, queue = 0 }"))
         .unwrap();
 
     let bulkhead = BulkheadConfig::default().trial(true);
-    let error = Stack::preset(Preset::Batch, "job")
+    let error = Stack::preset(Preset::Batch, "bulk")
         .bulkhead(bulkhead)
         .build()
         .unwrap_err();

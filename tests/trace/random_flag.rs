@@ -37,8 +37,8 @@ fn routes() -> Router {
 #[tokio::test]
 async fn new_trace_of_client_job_or_server_has_flags_01() {
     assert_eq!(sent_flags().await, "01");
-    let job = TraceContext::root(&Rng::thread());
-    assert_eq!(job.in_scope(sent_flags()).await, "01");
+    let root = TraceContext::root(&Rng::thread());
+    assert_eq!(root.in_scope(sent_flags()).await, "01");
     assert_eq!(flags_behind_server(routes(), None).await, "01");
 }
 
