@@ -8,7 +8,7 @@ use std::time::Duration;
 use pin_project::pin_project;
 use tower::Service;
 
-use crate::context::injected;
+use crate::context::Substitutes;
 use crate::error::{Executed, Kind, StackError};
 use crate::sync::ShardedRef;
 use crate::telemetry::CallGuard;
@@ -195,7 +195,7 @@ where
             }
             (Some(result), fault) => {
                 if fault == Fault::Respond {
-                    injected::report();
+                    Substitutes::report_injected();
                 }
                 this.call_guard.record_result(&result);
                 return Poll::Ready(result);

@@ -1,14 +1,38 @@
-//! Marks a response that came from a fallback.
+//! Marks a response that did not come from the service, but from a fallback or an injected fault.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::sync::Arc;
 
 use crate::error::{Executed, Rejection};
 use crate::value::Name;
 
 tokio::task_local! {
-    /// The first [`Degraded`] that was reported inside the watched future.
-    static FIRST_REPORTED: Cell<Option<Degraded>>;
+    static REPORTED: RefCell<Substitutes>;
+}
+
+/// The substitutes for a real response that were reported inside a watched future.
+#[derive(Default)]
+pub(crate) struct Substitutes {
+    /// The first fallback's mark.
+    pub(crate) degraded: Option<Degraded>,
+    pub(crate) is_injected: bool,
+}
+
+impl Substitutes {
+    /// Runs `future`, and also returns its reports. An outer watch gets the fallback's mark too.
+    pub(crate) async fn watch<F: Future>(future: F) -> (F::Output, Self) {
+        let watched = async { (future.await, REPORTED.with(RefCell::take)) };
+        let (output, seen) = REPORTED.scope(RefCell::default(), watched).await;
+        if let Some(mark) = &seen.degraded {
+            mark.report();
+        }
+        (output, seen)
+    }
+
+    /// Reports an injected response to the watch around the current poll, if there is one.
+    pub(crate) fn report_injected() {
+        let _ = REPORTED.try_with(|seen| seen.borrow_mut().is_injected = true);
+    }
 }
 
 /// Marks a response that came from a fallback, and holds the reason. A cache never stores such a
@@ -32,12 +56,11 @@ impl Degraded {
     /// Runs `future`, and also returns the mark of the first fallback that responded inside it.
     /// Tasks that `future` spawns are not watched.
     pub async fn watch<F: Future>(future: F) -> (F::Output, Option<Self>) {
-        let watched = async { (future.await, FIRST_REPORTED.with(Cell::take)) };
-        let (output, seen) = FIRST_REPORTED.scope(Cell::new(None), watched).await;
-        if let Some(mark) = &seen {
-            mark.report();
+        let (output, seen) = Substitutes::watch(future).await;
+        if seen.is_injected {
+            Substitutes::report_injected();
         }
-        (output, seen)
+        (output, seen.degraded)
     }
 
     /// Returns the name of the fallback layer.
@@ -73,7 +96,8 @@ impl Degraded {
 
     /// Passes the mark to the [`watch`](Self::watch) around the current poll, if there is one.
     pub(crate) fn report(&self) {
-        let _ =
-            FIRST_REPORTED.try_with(|seen| seen.set(seen.take().or_else(|| Some(self.clone()))));
+        let _ = REPORTED.try_with(|seen| {
+            seen.borrow_mut().degraded.get_or_insert_with(|| self.clone());
+        });
     }
 }

@@ -8,7 +8,7 @@ use pin_project::pin_project;
 use tower::Service;
 
 use crate::classify::{Classify, Outcome};
-use crate::context::{TriedEndpoints, enter_deadline, enter_superseded};
+use crate::context::{DropCause, TriedEndpoints, enter_deadline};
 use crate::error::{Kind, Rejection, StackError, boxed_rejection};
 use crate::replay::Replay;
 use crate::time::{self, Instant, Timer};
@@ -125,7 +125,7 @@ where
                 // Records the loser's duration too. Otherwise only fast calls would count, and the
                 // delay would keep falling.
                 this.guard.record(this.began.take());
-                let _superseded = enter_superseded();
+                let _superseded = DropCause::Superseded.enter();
                 this.first.set(None);
                 *this.hedge = None;
             }
