@@ -87,6 +87,16 @@ impl Tree {
             .iter()
             .filter(|file| file.path.starts_with("src/"))
     }
+
+    /// The sources of the crate and of its companions, without their modules of tests.
+    pub(crate) fn libraries(&self) -> impl Iterator<Item = &Source> {
+        let is_library = |file: &&Source| match file.path.split('/').collect::<Vec<_>>()[..] {
+            ["stores", "kit", ..] => false,
+            ["src", ..] | ["stores" | "crates", _, "src", ..] => !file.is_test_module(),
+            _ => false,
+        };
+        self.sources.iter().filter(is_library)
+    }
 }
 
 impl Source {
