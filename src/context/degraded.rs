@@ -97,7 +97,9 @@ impl Degraded {
     /// Passes the mark to the [`watch`](Self::watch) around the current poll, if there is one.
     pub(crate) fn report(&self) {
         let _ = REPORTED.try_with(|seen| {
-            seen.borrow_mut().degraded.get_or_insert_with(|| self.clone());
+            seen.borrow_mut()
+                .degraded
+                .get_or_insert_with(|| self.clone());
         });
     }
 }

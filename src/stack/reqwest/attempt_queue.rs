@@ -19,8 +19,9 @@ use crate::sync::Lock;
 use crate::telemetry::CallSpan;
 
 use super::HttpStack;
-use super::call::{BoxFuture, Original, Outgoing, Request, Sent, Transport};
+use super::call::{BoxFuture, Sent, Transport};
 use super::client_info::ClientInfo;
+use super::conversion::{Original, Outgoing, Request};
 
 #[derive(Default)]
 struct Queue {
