@@ -55,7 +55,7 @@ impl Caller {
     pub(crate) fn mainstay(uri: String) -> Result<(Self, BreakerHandle), ConfigError> {
         let bulkhead = BulkheadConfig::default().concurrency(64);
         let retry = RetryConfig::default().attempts(ATTEMPTS);
-        // A window of one second limits retries to 20 % of the load in each second.
+        // A window of one second limits the retries of an outage to 20 % in each second.
         let budget = WindowedConfig::default()
             .ratio(0.2)
             .floor(1)

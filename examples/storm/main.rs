@@ -9,9 +9,9 @@
 //! The stall is long enough to cause a metastable failure. When it ends, the upstream's queue is
 //! full of work whose clients have given up, and the retries of (a) keep it full.
 //!
-//! While 30 % of the responses are errors, (a) is better: it recovers all of them, at 1.4 times the
-//! load. The budget of (b) allows only 20 % more requests. The same retries then cause the failure
-//! of (a).
+//! While 30 % of the responses are errors, both clients recover nearly all of them, at 1.4 times
+//! the load. The budget of (b) refunds each retry that succeeds. In the stall none succeeds, so it
+//! allows only 20 % more requests.
 //!
 //! ```text
 //! cargo run --release --example storm            # about 45 s

@@ -1,5 +1,6 @@
 //! Records calls, successes and upstream requests in steps of 250 ms.
 
+use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -124,10 +125,11 @@ impl Record {
             .map(|start| (from..start).map(|_| STEP).sum::<Duration>().as_secs_f64())
     }
 
-    /// Returns the highest amplification of the load in any second.
-    pub(crate) fn amplification_max(&self) -> f64 {
+    /// Returns the highest amplification of the load in any second outside of the steps `except`.
+    pub(crate) fn amplification_max(&self, except: Range<usize>) -> f64 {
         let last = self.steps().len();
         (0..=last.saturating_sub(STEPS))
+            .filter(|start| start + STEPS <= except.start || *start >= except.end)
             .map(|start| self.span(start, start + STEPS).amplification())
             .fold(0.0, f64::max)
     }

@@ -1,5 +1,6 @@
 //! The output: a line per second, a table at the end, and a JSON object.
 
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::PHASES;
 use crate::record::{Record, STEPS};
+use crate::upstream::Condition;
 
 type Transitions = Arc<Mutex<Vec<(f64, State)>>>;
 
@@ -107,26 +109,37 @@ impl Report {
     }
 
     pub(crate) fn json(&self) -> serde_json::Value {
+        // Random errors get all their retries, so that phase has no bound on the load.
+        let errors = steps_of(Condition::Errors);
         let of = |record: &Record| {
             let end: usize = PHASES.iter().map(|(_, _, seconds)| seconds * STEPS).sum();
             serde_json::json!({
                 "recovered_s": record.recovered(stall_end()),
                 "goodput_end_ratio": record.span(end - 5 * STEPS, end).goodput(),
-                "amplification_max": record.amplification_max(),
+                "amplification_max": record.amplification_max(errors.clone()),
+                "goodput_errors_ratio": record.span(errors.start, errors.end).goodput(),
             })
         };
         serde_json::json!({ "naive": of(&self.naive), "mainstay": of(&self.mainstay) })
     }
 }
 
-/// Returns the step at which the stall ends. Only the last phase follows it.
+/// Returns the steps of the first phase with this condition.
+fn steps_of(condition: Condition) -> Range<usize> {
+    let mut start = 0;
+    for (_, of_phase, seconds) in PHASES {
+        let end = start + seconds * STEPS;
+        if of_phase == condition {
+            return start..end;
+        }
+        start = end;
+    }
+    start..start
+}
+
+/// Returns the step at which the stall ends.
 fn stall_end() -> usize {
-    PHASES
-        .iter()
-        .rev()
-        .skip(1)
-        .map(|(_, _, seconds)| seconds * STEPS)
-        .sum()
+    steps_of(Condition::Stalled).end
 }
 
 fn millis(latency: Duration) -> String {
