@@ -1,10 +1,10 @@
-//! Copies the examples of the guide that need this package's crates, so that the tests run them.
+//! Copies the recipes that need this package's crates, so that the tests run them.
 
 use std::error::Error;
 use std::path::PathBuf;
 use std::{env, fs};
 
-const PAGE: &str = "../../docs/middleware.md";
+const PAGE: &str = "../../examples/recipes/README.md";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={PAGE}");

@@ -56,6 +56,27 @@ const DEPTH_MAX: usize = 128;
 /// # }
 /// ```
 ///
+/// # Duplicates
+/// A duplicate is treated as in [the table of `RunOnce`](super::RunOnce#duplicates). But unlike
+/// `RunOnce`, the layer recognises the rejections of the layers inside it:
+///
+/// | The first request | A duplicate, with `at_most_once()` | With `at_least_once()` |
+/// |---|---|---|
+/// | was rejected before any attempt ran | runs | the same |
+/// | timed out, or was rejected after an attempt that may have run | [`OutcomeUnknown`](crate::Kind::OutcomeUnknown) | runs, at the latest when the first request's 30 s lease on the key has expired |
+///
+/// # Common tasks
+/// `keys` and `once` are those of the example above. Here, a `Payment` also has an `account`.
+///
+/// | Need | Code |
+/// |---|---|
+/// | reject a request without an id, which otherwise runs without deduplication | `once.required()` |
+/// | compute the key | `ByMessageId::new(\|payment: &Payment\| Some(format!("{}/{}", payment.account, payment.id)))` |
+/// | reject an id that arrives with other content | `keys.fingerprint_by(\|payment: &Payment\| Fingerprint::hashed(Hasher::new("payment").part(payment.account.as_bytes())))` |
+/// | keep tenants apart, instead of `single_tenant()` | `once.scope(\|payment: &Payment\| Some(payment.account.clone()))` |
+/// | let running requests end before the [shutdown](crate::guide::status#shutdown) stops the workers | `registry.add("ledger", [once.handle().into()])`, and `shutdown.registry(&registry)` |
+/// | commit the response in the same transaction as your own rows | `RecordValue::new().record(&receipt)` and `finish_in`, as in `examples/consumer/src/ledger.rs` |
+///
 /// # A response that cannot be replayed
 /// The first caller always gets its response. In these cases, a duplicate is rejected with
 /// [`ResultUnavailable`](crate::Kind::ResultUnavailable), and the request does not run again:

@@ -10,8 +10,10 @@ use tokio_postgres::error::SqlState;
 
 pub(crate) type BoxError = Box<dyn StdError + Send + Sync>;
 
-/// Why an operation failed. The operation may still have taken effect, unless the server reported
-/// the error.
+/// The reason why an operation failed.
+///
+/// The operation may still have taken effect. Even an error from the server does not always prove a
+/// rollback: a cancelled `COMMIT` can return SQLSTATE 57014 after it has written.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Error {

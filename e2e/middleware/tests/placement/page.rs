@@ -1,4 +1,4 @@
-//! The code for axum-login and tower-sessions in `docs/middleware.md`.
+//! The code for axum-login and tower-sessions in `examples/recipes/README.md`.
 
 mod tests;
 

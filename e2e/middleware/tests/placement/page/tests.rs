@@ -118,13 +118,15 @@ async fn order_during_a_logout_succeeds_without_a_new_session() {
 fn pages_name_the_tested_versions() {
     let manifest = read_to_string("Cargo.toml").unwrap();
     for (page, name) in [
-        ("middleware", "axum-login"),
-        ("middleware", "axum-sqlx-tx"),
-        ("middleware", "tower-sessions"),
+        ("docs/middleware", "axum-login"),
+        ("docs/middleware", "axum-sqlx-tx"),
+        ("docs/middleware", "tower-sessions"),
+        ("examples/recipes/README", "axum-login"),
+        ("examples/recipes/README", "tower-sessions"),
     ] {
         let (_, rest) = manifest.split_once(&format!("\n{name} = \"")).unwrap();
         let (version, _) = rest.split_once('"').unwrap();
-        let text = read_to_string(format!("../../docs/{page}.md")).unwrap();
+        let text = read_to_string(format!("../../{page}.md")).unwrap();
         let named = format!("{name} {version}");
         assert!(text.contains(&named), "{page}.md does not name {named}");
     }
