@@ -10,6 +10,8 @@ use http::Request;
 use http_body::{Body, Frame};
 use tower::BoxError;
 
+use crate::sync::Lock;
+
 use super::ReplayBody;
 use super::waiters::Waiters;
 
@@ -32,6 +34,44 @@ impl Body for OneFrame {
     }
 }
 
+/// Is pending until another thread sends its only frame. Like a real body, it wakes only the waker
+/// of its last poll.
+#[derive(Clone, Default)]
+struct LateFrame(Arc<Lock<Channel>>);
+
+#[derive(Default)]
+struct Channel {
+    frame: Option<Bytes>,
+    waker: Option<Waker>,
+}
+
+impl LateFrame {
+    fn send(&self) {
+        let mut channel = self.0.lock();
+        channel.frame = Some(Bytes::from_static(b"a"));
+        let waker = channel.waker.take();
+        drop(channel);
+        waker.into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Body for LateFrame {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        let mut channel = self.0.lock();
+        if let Some(frame) = channel.frame.take() {
+            return Poll::Ready(Some(Ok(Frame::data(frame))));
+        }
+        channel.waker = Some(cx.waker().clone());
+        Poll::Pending
+    }
+}
+
 #[derive(Default)]
 struct Woken(AtomicBool);
 
@@ -42,7 +82,7 @@ impl Wake for Woken {
 }
 
 /// Polls once. Returns `None` if pending, true for a frame, and false for the end or an error.
-fn poll(body: &mut ReplayBody<OneFrame>, woken: &Arc<Woken>) -> Option<bool> {
+fn poll(body: &mut (impl Body + Unpin), woken: &Arc<Woken>) -> Option<bool> {
     let waker = Waker::from(Arc::clone(woken));
     let mut cx = Context::from_waker(&waker);
     match Pin::new(body).poll_frame(&mut cx) {
@@ -103,6 +143,67 @@ fn loom_only_one_reader_gets_a_frame_beyond_the_cap() {
             ),
             "{polled:?}"
         );
+    });
+}
+
+/// A reader that, like a task, polls again only after it was woken.
+struct Task {
+    body: ReplayBody<LateFrame>,
+    woken: Arc<Woken>,
+    polled: Option<bool>,
+}
+
+impl Task {
+    fn start(mut body: ReplayBody<LateFrame>) -> Self {
+        let woken = Arc::new(Woken::default());
+        let polled = poll(&mut body, &woken);
+        Self {
+            body,
+            woken,
+            polled,
+        }
+    }
+
+    /// Returns true if the task has its frame.
+    fn resume(&mut self) -> bool {
+        while self.polled.is_none() && self.woken.0.swap(false, Ordering::SeqCst) {
+            self.polled = poll(&mut self.body, &self.woken);
+        }
+        self.polled == Some(true)
+    }
+}
+
+/// Returns the sender of a frame, and two readers of it.
+fn two_readers() -> (LateFrame, [ReplayBody<LateFrame>; 2]) {
+    let sender = LateFrame::default();
+    let recorded = ReplayBody::record(Request::new(sender.clone()), 9).into_body();
+    (sender, [recorded.clone(), recorded])
+}
+
+/// The reader that leaves may have given the live body its own waker, or replaced the other's.
+#[test]
+fn loom_reader_that_leaves_takes_no_wake_up_with_it() {
+    loom::model(|| {
+        let (sender, [leaves, stays]) = two_readers();
+        let leaves = loom::thread::spawn(move || drop(Task::start(leaves)));
+        let mut stays = Task::start(stays);
+        leaves.join().unwrap();
+        assert!(!stays.resume());
+        sender.send();
+        assert!(stays.resume());
+    });
+}
+
+/// An attempt that has timed out can keep its body, and never poll it again.
+#[test]
+fn loom_idle_reader_takes_no_wake_up_from_a_later_one() {
+    loom::model(|| {
+        let (sender, [idle, active]) = two_readers();
+        let idle = loom::thread::spawn(move || Task::start(idle));
+        let active = loom::thread::spawn(move || Task::start(active));
+        sender.send();
+        let _idle = idle.join().unwrap();
+        assert!(active.join().unwrap().resume());
     });
 }
 
