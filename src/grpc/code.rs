@@ -91,8 +91,8 @@ impl Code {
     /// *Responses*). Any other value is [`Unknown`](Self::Unknown), as `statuscodes.md` specifies
     /// for a status that cannot be parsed. So are two values that differ.
     pub fn of_metadata(metadata: &HeaderMap) -> Option<Self> {
-        // Metadata has few names, and a client's call reads it six times. Comparing the names saves
-        // about 1,500 instructions of hashing for `Stack::tonic_client`.
+        // Metadata has few names, and a client's call reads it six times. A lookup by hash takes
+        // about 200 instructions each time, in callgrind's profile of `Stack::tonic_client`.
         let fields = metadata.iter();
         let statuses = fields.filter(|(name, _)| name.as_str() == STATUS_NAME);
         let mut values = statuses.map(|(_, value)| value.as_bytes());
