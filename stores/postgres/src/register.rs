@@ -40,6 +40,10 @@ const OPEN: &str = "
 SELECT incarnation, mainstay.register_rebuild($1)::text FROM mainstay.register_replicas
 WHERE replica = $1";
 
+/// Locks no row, but fails a transaction that may not write. `SET TRANSACTION READ WRITE` would
+/// override an operator's `default_transaction_read_only`.
+const REJECT_READ_ONLY: &str = "SELECT FROM mainstay.register_replicas WHERE false FOR KEY SHARE";
+
 /// The shortest time limit of `open`, which reads all entries.
 const OPEN_LIMIT: Duration = Duration::from_secs(60);
 
@@ -119,8 +123,8 @@ impl RegisterStore {
     /// returns an error if the database is read-only.
     pub async fn open<P: Driver>(database: &Database<P>, id: ReplicaId) -> Result<Self, Error> {
         let (sql, replica) = (database.tables.sql(OPEN), i64::from(id.0));
-        let (server, parameters) = (database.server(), [(&replica as _, Type::INT8)]);
-        let server = server.writable_with(server.limit().max(OPEN_LIMIT), &[DURABLE]);
+        let parameters = [(&replica as _, Type::INT8)];
+        let server = writable(database, database.server().limit().max(OPEN_LIMIT));
         let rows = server.query("register_open", &sql, &parameters).await;
         let incarnation: i64 = first(&rows.map_err(missing)?)?.get("incarnation")?;
         let incarnation = incarnation.try_into();
@@ -135,11 +139,9 @@ impl RegisterStore {
     }
 
     fn new<P: Driver>(database: &Database<P>, id: ReplicaId, incarnation: u32) -> Self {
-        let server = database.server();
         let sql = |statement| database.tables.sql(&format!("{OWN}{statement}"));
         Self {
-            // The data of a read-only database may be old: it is a standby, or it may have moved.
-            server: server.writable_with(server.limit(), &[DURABLE]),
+            server: writable(database, database.server().limit()),
             statements: Arc::new(Statements {
                 join: sql(JOIN),
                 get: sql(GET),
@@ -260,6 +262,13 @@ impl ReplicaStore for RegisterStore {
 
 fn first(rows: &[Row]) -> Result<&Row, Error> {
     rows.first().ok_or(Error::RegisterReplicaMissing)
+}
+
+/// Returns a server that also fails reads if the database is read-only. Its data may then be old:
+/// it is a standby, or it may have moved.
+fn writable<P: Driver>(database: &Database<P>, limit: Duration) -> Server {
+    let check = database.tables.sql(REJECT_READ_ONLY);
+    database.server().checked_with(limit, &[DURABLE], &check)
 }
 
 /// A database without the tables does not have the replica either.

@@ -23,16 +23,6 @@ const STALLED: &str = "
 SELECT 1 FROM pg_stat_activity WHERE usename = session_user AND wait_event = 'SyncRep'
     AND query_start < clock_timestamp() - interval '1 second' LIMIT 1";
 
-/// Fails a transaction that may not write. `SET TRANSACTION READ WRITE` would override an
-/// operator's `default_transaction_read_only`.
-#[cfg(feature = "replication")]
-const REJECT_READ_ONLY: &str = "DO $$ BEGIN
-    IF current_setting('transaction_read_only') = 'on' THEN
-        RAISE read_only_sql_transaction USING MESSAGE =
-            'the database is read-only, as during recovery or with default_transaction_read_only';
-    END IF;
-END $$";
-
 /// Connections, and the settings of their transactions.
 #[derive(Clone)]
 pub(crate) struct Server {
@@ -107,13 +97,13 @@ impl Server {
         }
     }
 
-    /// Like `with`, but a read-only database rejects the transactions, even if they only read.
+    /// Like `with`, but each transaction also runs `check`, which may fail it.
     #[cfg(feature = "replication")]
-    pub(crate) fn writable_with(&self, limit: Duration, settings: &[&str]) -> Self {
+    pub(crate) fn checked_with(&self, limit: Duration, settings: &[&str], check: &str) -> Self {
         let settings = settings::statement(limit, settings);
         Self {
             limit,
-            begin: format!("{BEGIN}; {REJECT_READ_ONLY}; {settings}").into(),
+            begin: format!("{BEGIN}; {settings}; {check}").into(),
             ..self.clone()
         }
     }

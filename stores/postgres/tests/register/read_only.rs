@@ -144,3 +144,21 @@ async fn upgrade_step_lets_the_pools_role_write() {
     store.unwrap().put("flags", &key(), &entry()).await.unwrap();
     assert_eq!(count(&admin, "mainstay.register_entries").await, 1);
 }
+
+#[tokio::test]
+async fn open_replica_needs_no_usage_on_plpgsql() {
+    let postgres = Postgres::start().await;
+    let owner = Database::new(postgres.patient_pool());
+    RegisterStore::create(&owner, ONE).await.unwrap();
+    let admin = postgres.patient_pool().get().await.unwrap();
+    let rights = "CREATE ROLE service LOGIN; REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC;
+        GRANT USAGE ON SCHEMA mainstay TO service;
+        GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA mainstay TO service";
+    admin.batch_execute(rights).await.unwrap();
+
+    let url = format!("postgres://service@{}/postgres", postgres.server.address());
+    let database = Database::new(PgPool::connect_lazy(&url).unwrap());
+    let store = RegisterStore::open(&database, ONE).await.unwrap();
+    store.put("flags", &key(), &entry()).await.unwrap();
+    assert_eq!(store.get("flags", &key()).await.unwrap(), Some(entry()));
+}

@@ -209,7 +209,7 @@ async fn standby_responds_to_no_read() {
     ];
     assert!(errors[0].is_err());
     assert!(
-        format!("{:?}", errors[1]).contains("during recovery"),
+        format!("{:?}", errors[1]).contains("in a read-only transaction"),
         "{errors:?}"
     );
 }
