@@ -92,6 +92,26 @@ async fn interrupted_commit_keeps_its_key() {
     .await;
 }
 
+/// A cancel can make a commit return this code after it has written.
+#[tokio::test]
+async fn commit_that_returns_57014_keeps_its_key() {
+    let cancel_commits = "
+        CREATE FUNCTION cancel() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN RAISE query_canceled; END';
+        CREATE CONSTRAINT TRIGGER cancel AFTER INSERT ON charges INITIALLY DEFERRED
+            FOR EACH ROW EXECUTE FUNCTION cancel()";
+    let postgres = Postgres::start().await;
+    join_all(DRIVERS.map(async |driver| {
+        let shop = Shop::open(postgres.server.address(), driver, "cancel", 0).await;
+        shop.execute(cancel_commits).await;
+        assert_eq!(shop.handler_response(1).await, "500", "{driver}");
+        shop.execute("DROP TRIGGER cancel ON charges").await;
+        assert_eq!(shop.handler_response(1).await, "500", "{driver}");
+        assert_eq!(shop.charges().await, 0, "{driver}");
+    }))
+    .await;
+}
+
 /// Without the separate pool, no request reaches the handler. Without `release_key`, no retry does.
 async fn blocked_batch_job(server: SocketAddr, driver: &str) {
     let shop = Shop::open(server, driver, "batch", POOL).await;
