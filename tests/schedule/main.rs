@@ -4,6 +4,7 @@
 mod closures;
 mod election;
 mod failures;
+mod late_starts;
 mod metric;
 mod periods;
 mod process;

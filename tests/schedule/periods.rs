@@ -1,14 +1,12 @@
 //! The times at which a healthy job runs.
 
-use std::sync::Mutex;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use mainstay::coordination::LeaderElection;
 use mainstay::idempotency::MemoryStore;
 use mainstay::schedule::{PeriodicJob, Schedule};
 use test_support::{Events, SECOND};
 use tokio::time::timeout;
-use tower::BoxError;
 
 use crate::process::{Calendar, MONDAY, nightly, succeed, succeed_after};
 use crate::{DAY, HOUR, MINUTE, PAGE};
@@ -161,30 +159,4 @@ async fn clock_before_the_epoch_gets_one_run() {
     let job = Calendar::new().job(nightly(), &MemoryStore::default());
     let starts = period_starts(job.clock(|| UNIX_EPOCH - DAY), HOUR).await;
     assert_eq!(starts, [2 * HOUR]);
-}
-
-#[tokio::test(start_paused = true)]
-#[expect(clippy::disallowed_methods, reason = "the page uses the wall clock")]
-async fn line_of_the_page_skips_only_a_late_start() {
-    let line = "if start.elapsed().is_ok_and(|late| late > HOUR) { return Ok(()); }";
-    assert!(PAGE.contains(line));
-    for (late, expected) in [(MINUTE, 1), (2 * HOUR, 0)] {
-        let due = UNIX_EPOCH.elapsed().unwrap().saturating_sub(late);
-        let offset = Duration::from_secs(due.as_secs() % DAY.as_secs());
-        let schedule = Schedule::every(DAY).offset(offset);
-        let job = PeriodicJob::new("report", schedule, MemoryStore::default()).unwrap();
-        let reports = &Mutex::new(0);
-        let report = |start: SystemTime, _| async move {
-            if start.elapsed().is_ok_and(|late| late > HOUR) {
-                return Ok(());
-            }
-            *reports.lock().unwrap() += 1;
-            Ok::<_, BoxError>(())
-        };
-        let election = LeaderElection::in_process("report").unwrap();
-        let leading = election.lead(|term| job.clone().run(term, report));
-        timeout(MINUTE, leading).await.unwrap_err();
-        election.shutdown(SECOND).await;
-        assert_eq!(*reports.lock().unwrap(), expected, "{late:?}");
-    }
 }

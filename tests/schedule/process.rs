@@ -1,7 +1,7 @@
 //! Runs a job in one process, and lists its runs.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, SystemTimeError, UNIX_EPOCH};
 
 use mainstay::coordination::TokioClock;
 use mainstay::idempotency::Store;
@@ -36,6 +36,10 @@ impl Calendar {
 
     pub(crate) fn now(self) -> SystemTime {
         UNIX_EPOCH + MONDAY + self.elapsed()
+    }
+
+    pub(crate) fn since(self, earlier: SystemTime) -> Result<Duration, SystemTimeError> {
+        self.now().duration_since(earlier)
     }
 
     pub(crate) async fn until(self, time: Duration) {
