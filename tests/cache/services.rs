@@ -1,8 +1,11 @@
 //! A cache with a scope, and two clients whose credentials no request shows.
 
+use std::convert::Infallible;
+
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
+use axum::response::IntoResponse as _;
 use axum::routing::get;
 use http::HeaderValue;
 use http_body_util::BodyExt as _;
@@ -11,10 +14,10 @@ use hyper_util::rt::TokioExecutor;
 use mainstay::cache::CacheStatus;
 use mainstay::http::{ReqwestService, route};
 use mainstay::stack::{BuildWith as _, SendWith as _, Stack};
-use reqwest::Client;
+use reqwest::{Client, Proxy};
 use reqwest_middleware::ClientBuilder;
-use tower::ServiceExt as _;
 use tower::util::BoxCloneSyncService;
+use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use crate::clients::{Server, client, scoped, stack_with};
 use crate::web::{FRESH, HttpCache, config, headers, http};
@@ -119,6 +122,51 @@ async fn route_keeps_its_hits_although_axum_creates_it_again() {
             let request = Request::get(url).body(Body::empty()).unwrap();
             let response = app.clone().oneshot(request).await.unwrap();
             assert_eq!(response.extensions().get(), Some(&expected), "{url}");
+        }
+    }
+}
+
+/// A stated limit: the cache cannot tell this request from one at a route.
+#[tokio::test(start_paused = true)]
+async fn services_that_a_handler_calls_need_the_user_as_scope() {
+    #[derive(Clone)]
+    struct User(&'static str);
+
+    let by_user = http(config()).scope(|head| head.extensions.get::<User>().unwrap().0);
+    for (cache, page_of_bob) in [(scoped(http(config())), "ann"), (by_user, "bob")] {
+        for (user, expected) in [("ann", "ann"), ("bob", page_of_bob)] {
+            let account = service_fn(move |_: Request| async move {
+                let page = ([("cache-control", PRIVATE)], user);
+                Ok::<_, Infallible>(page.into_response())
+            });
+            let service = BoxCloneSyncService::new(route(cache.clone()).layer(account));
+            let app = Router::new().fallback(move |mut request: Request| async move {
+                request.extensions_mut().insert(User(user));
+                service.oneshot(request).await
+            });
+            let request = Request::get("/page").body(Body::empty()).unwrap();
+            let response = app.oneshot(request).await.unwrap();
+            assert_eq!(text(response.into_body()).await, expected);
+        }
+    }
+}
+
+/// A stated limit: reqwest does not show the credentials for a proxy.
+#[tokio::test]
+async fn users_of_a_proxy_each_need_a_cache_with_send_with() {
+    let new_stack = || stack_with(scoped(http(config())));
+    let one = new_stack();
+    for (stacks, pages) in [
+        ([one.clone(), one], ["1", "1"]),
+        ([new_stack(), new_stack()], ["1", "2"]),
+    ] {
+        // The server is its own proxy.
+        let server = Server::start(PRIVATE, 9).await;
+        for ((user, stack), page) in ["ann", "bob"].into_iter().zip(stacks).zip(pages) {
+            let proxy = Proxy::http(&server.url).unwrap().basic_auth(user, "secret");
+            let client = Client::builder().proxy(proxy).build().unwrap();
+            let response = client.get(&server.url).send_with(&stack).await.unwrap();
+            assert_eq!(response.text().await.unwrap(), page);
         }
     }
 }
