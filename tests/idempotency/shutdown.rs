@@ -1,6 +1,10 @@
 //! A shutdown or a drain begins while a claim is on its way. It must leave no key claimed that
 //! never ran, because the process ends when it returns.
 
+#[path = "../upgrade/changelog.rs"]
+#[expect(dead_code, reason = "this step has only words")]
+mod changelog;
+
 use std::time::Duration;
 
 use mainstay::idempotency::{IdempotencyConfig, RunOnce};
@@ -12,6 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::map_store::{Fault, MapStore, Node, Op, State};
+use changelog::Row;
 
 const CLAIM_TIME: Duration = Duration::from_millis(800);
 const RELEASE_TIME: Duration = Duration::from_millis(500);
@@ -134,4 +139,39 @@ async fn endless_claims_do_not_prolong_the_shutdown() {
         assert!(time <= 3 * CLAIM_TIME, "{time:?}");
         caller.abort();
     }
+}
+
+/// The shutdown begins 6 s into a handler of 10 s.
+#[tokio::test(start_paused = true)]
+async fn worker_or_registry_spares_the_next_handler_of_a_loop() {
+    for (form, seconds) in [("spawned", 14), ("worker", 4), ("registered", 4)] {
+        let (once, _store) = payments(Fault::SlowReply(5 * MS));
+        let registry = Registry::new();
+        if form == "registered" {
+            registry.add("payments", [once.handle().into()]);
+        }
+        let consumer = async move {
+            let work = async || {
+                sleep(10 * SECOND).await;
+                Ok::<_, &str>(())
+            };
+            for key in 0..3 {
+                once.run(key.to_string(), work).await.ok();
+            }
+        };
+        let start = Instant::now();
+        let shutdown = Shutdown::on(sleep(6 * SECOND), ShutdownConfig::default()).unwrap();
+        let mut shutdown = shutdown.registry(&registry);
+        if form == "worker" {
+            shutdown = shutdown.worker("consumer", |stop| stop.cancels(consumer));
+        } else {
+            tokio::spawn(consumer);
+        }
+        shutdown.run().await.unwrap();
+        assert_eq!(start.elapsed().as_secs() - 6, seconds, "{form}");
+        // The next shutdown must not find this loop.
+        sleep(60 * SECOND).await;
+    }
+    let row = Row::of("wait for a key that is being claimed");
+    row.assert_text("Run the loop as a `worker`, or add its layer to a `Registry`");
 }
