@@ -1,8 +1,14 @@
-//! Steps for the tenants of an idempotency layer and of a `RunOnce`.
+//! Steps for the tenants of an idempotency layer and of a `RunOnce`, and for the shop's payments.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
 use axum::Router;
 use axum::extract::Request;
+use axum::routing::any;
 use futures::future::join_all;
+use http::StatusCode;
+use mainstay::Deadline;
 use mainstay::http::route;
 use mainstay::idempotency::{
     CallKey, IdempotencyConfig, IdempotencyLayer, MemoryStore, RunOnce, StoreKey,
@@ -13,7 +19,7 @@ use test_support::SECOND;
 use tokio::time::sleep;
 
 use crate::changelog::Row;
-use crate::keys::{post, routes};
+use crate::keys::{Keys, post, routes};
 use crate::step;
 
 const NEW_IS_GONE: &str = "`RunOnce::new` is gone";
@@ -126,5 +132,47 @@ async fn half_of_executions_keeps_the_old_limit_despite_hangs() {
             sleep(300 * SECOND).await;
         }
         assert_eq!(handlers, expected);
+    }
+}
+
+/// Returns the shop's layers `keys` and `payments`.
+fn shop_layers() -> [Keys; 2] {
+    let store = MemoryStore::default();
+    let layer = |config| IdempotencyLayer::http("shop", config, store.clone()).unwrap();
+    let configs = [
+        IdempotencyConfig::at_most_once(),
+        IdempotencyConfig::at_least_once(),
+    ];
+    configs.map(|config| layer(config).single_tenant())
+}
+
+#[tokio::test(start_paused = true)]
+async fn order_completes_only_outside_of_the_old_layer() {
+    for (is_moved, retried) in [(false, 409), (true, 200)] {
+        let [keys, payments] = shop_layers();
+        let runs = Arc::new(AtomicU32::new(0));
+        let order = any(async move || match runs.fetch_add(1, SeqCst) {
+            0 => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::OK,
+        });
+        let order = order.layer(route(payments));
+        let app = if is_moved {
+            routes().route_layer(route(keys)).route("/orders", order)
+        } else {
+            routes().route("/orders", order).route_layer(route(keys))
+        };
+        assert_eq!(post(&app, "/orders", 1, SECOND).await, Some(503));
+        assert_eq!(post(&app, "/orders", 1, SECOND).await, Some(retried));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_new_layers_drain_waits_for_an_order() {
+    let [keys, payments] = shop_layers();
+    let app = routes().route_layer(route(payments.clone()));
+    assert_eq!(post(&app, "/10", 1, SECOND).await, None);
+    for (layer, running) in [(keys, 0), (payments, 1)] {
+        let left = layer.handle().drain(Deadline::within(SECOND)).await;
+        assert_eq!(left, running);
     }
 }
