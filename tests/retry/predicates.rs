@@ -139,7 +139,7 @@ async fn predicate_gets_a_boxed_error_but_no_rejection() {
 async fn predicate_gets_no_rejection_that_tower_has_boxed() {
     let is_busy = |error: &BoxError| match error.downcast_ref().unwrap() {
         Error::<DbError>::Inner(error) => *error == DbError::Busy,
-        rejected => panic!("the predicate got {rejected}"),
+        rejected @ Error::Rejected(_) => panic!("the predicate got {rejected}"),
     };
     let (retry, _, timeout) = layers();
     let boxing = tower::timeout::TimeoutLayer::new(60 * SECOND);
