@@ -1,6 +1,7 @@
 //! A cache with a scope, and two clients whose credentials no request shows.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
@@ -61,8 +62,9 @@ async fn each_reqwest_service_has_its_own_hits() {
 async fn each_client_of_build_with_has_its_own_hits() {
     let server = Server::start(PRIVATE, 9).await;
     let stack = stack_with(scoped(http(config())));
-    let [ann, bob] = ["ann", "bob"]
-        .map(|user| ClientBuilder::new(client_of(user, true)).build_with(stack.clone(), |it| it));
+    let [ann, bob] = ["ann", "bob"].map(|user| {
+        ClientBuilder::new(client_of(user, true)).build_with(Arc::clone(&stack), |it| it)
+    });
     for (client, page) in [(&ann, "1ann"), (&bob, "2bob")].repeat(2) {
         let response = client.get(&server.url).send().await.unwrap();
         assert_eq!(response.text().await.unwrap(), page);
@@ -157,7 +159,7 @@ async fn users_of_a_proxy_each_need_a_cache_with_send_with() {
     let new_stack = || stack_with(scoped(http(config())));
     let one = new_stack();
     for (stacks, pages) in [
-        ([one.clone(), one], ["1", "1"]),
+        ([Arc::clone(&one), one], ["1", "1"]),
         ([new_stack(), new_stack()], ["1", "2"]),
     ] {
         // The server is its own proxy.
