@@ -20,6 +20,12 @@ use super::WindowedConfig;
 const CALL_SLOTS: u64 = 10;
 /// The number of slots for which an extra attempt counts.
 const RETRY_SLOTS: usize = 11;
+/// A service counts as congested if more than one call in this many was cut off. A queue that has
+/// reached the time limit cuts off far more, and a healthy service fewer.
+const CALLS_PER_CUT_OFF: u64 = 100;
+/// The number of slots for which refunds pause after congestion. A full queue loses calls for about
+/// a window, so this pause limits that loss to about 2 % (`tests/retry/refunds.rs`).
+const PAUSE_SLOTS: u64 = 60 * CALL_SLOTS;
 /// Ratios are stored in millionths.
 const MILLION: u128 = 1_000_000;
 
@@ -33,6 +39,10 @@ pub(super) struct Window {
     current: u64,
     /// The total number of calls so far, including those that have left the window.
     counted: u64,
+    /// The same total for the attempts that were cut off.
+    counted_cut_off: u64,
+    /// The first slot in which successes are refunded again.
+    refunds_resume: u64,
     slots: [Slot; RETRY_SLOTS],
     calls: u64,
     spent: u64,
@@ -45,6 +55,9 @@ pub(super) struct Window {
 struct Slot {
     calls: u64,
     spent: u64,
+    /// The part of `spent` that has succeeded, and may be refunded.
+    succeeded: u64,
+    cut_off: u64,
 }
 
 impl Window {
@@ -54,6 +67,8 @@ impl Window {
             origin: (now, 0),
             current: 0,
             counted: 0,
+            counted_cut_off: 0,
+            refunds_resume: 0,
             slots: [Slot::default(); RETRY_SLOTS],
             calls: 0,
             spent: 0,
@@ -76,9 +91,18 @@ impl Window {
         self.advance(self.slot_at(now));
     }
 
+    /// Adds the attempts that were cut off since the last update. Call it before [`Self::update`].
+    pub(super) fn count_cut_off(&mut self, total: u64) {
+        let new = total.saturating_sub(self.counted_cut_off);
+        self.counted_cut_off = self.counted_cut_off.saturating_add(new);
+        let slot = self.slot_mut(self.current);
+        slot.cut_off = slot.cut_off.saturating_add(new);
+    }
+
     /// Takes an extra attempt at `now`, if one is allowed, and returns the slot in which it counts.
     /// Attempts from the reserve count in the window too.
     pub(super) fn withdraw(&mut self, now: Instant, after_pushback: bool) -> Option<u64> {
+        self.pause_refunds_if_congested();
         if self.allowance() == 0 {
             if self.reserve_left(now, after_pushback) == 0 {
                 return None;
@@ -91,8 +115,42 @@ impl Window {
         Some(self.spend())
     }
 
-    pub(super) const fn has_reserve(&self) -> bool {
-        self.config.floor > 0 && self.config.reserve > 0
+    /// Records that an extra attempt of `slot` has succeeded, unless that slot no longer counts.
+    pub(super) fn record_success(&mut self, slot: u64) {
+        if self.is_counted(slot) {
+            let slot = self.slot_mut(slot);
+            slot.succeeded = slot.succeeded.saturating_add(1);
+        }
+    }
+
+    /// Returns the number of extra attempts that do not count, because they have succeeded.
+    fn refunds(&self) -> u64 {
+        let has_reserve = self.config.floor > 0 && self.config.reserve > 0;
+        if has_reserve && self.current >= self.refunds_resume {
+            self.sum(|slot| slot.succeeded)
+        } else {
+            0
+        }
+    }
+
+    /// Pauses the refunds if they may have filled the queue of a busy service.
+    ///
+    /// The refunds in the window are withdrawn too. So the retries stop, and the queue can drain.
+    fn pause_refunds_if_congested(&mut self) {
+        let has_added_load = u128::from(self.spent) > self.allowed() && self.refunds() > 0;
+        let cut_off = self.sum(|slot| slot.cut_off);
+        if has_added_load && cut_off.saturating_mul(CALLS_PER_CUT_OFF) > self.calls {
+            self.refunds_resume = self.current.saturating_add(PAUSE_SLOTS);
+        }
+    }
+
+    fn sum(&self, part: fn(&Slot) -> u64) -> u64 {
+        self.slots.iter().map(part).fold(0, u64::saturating_add)
+    }
+
+    fn is_counted(&self, slot: u64) -> bool {
+        let age = self.current.checked_sub(slot);
+        age.is_some_and(|age| age <= CALL_SLOTS)
     }
 
     /// Returns how many extra attempts the reserve allows at `now`. After the service asked for a
@@ -128,8 +186,7 @@ impl Window {
     /// Returns an extra attempt to `slot`, unless that slot no longer counts. The reserve refills
     /// only with time.
     pub(super) fn refund(&mut self, slot: u64) {
-        let age = self.current.checked_sub(slot);
-        if age.is_some_and(|age| age <= CALL_SLOTS) {
+        if self.is_counted(slot) {
             let slot = self.slot_mut(slot);
             if let Some(left) = slot.spent.checked_sub(1) {
                 slot.spent = left;
@@ -145,13 +202,18 @@ impl Window {
     }
 
     /// Returns how many extra attempts the calls in the window allow, or the floor if that is more.
-    fn allowance(&self) -> u64 {
+    fn allowed(&self) -> u128 {
         let share = u128::from(self.calls)
             .saturating_mul(self.config.ratio.millionths().into())
             .checked_div(MILLION)
             .unwrap_or(0);
-        let allowed = share.max(self.config.floor_of_window());
-        let left = allowed.saturating_sub(self.spent.into());
+        share.max(self.config.floor_of_window())
+    }
+
+    /// Returns how many of those are left.
+    fn allowance(&self) -> u64 {
+        let counted = self.spent.saturating_sub(self.refunds());
+        let left = self.allowed().saturating_sub(counted.into());
         u64::try_from(left).unwrap_or(u64::MAX)
     }
 

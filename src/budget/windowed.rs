@@ -27,6 +27,10 @@ use super::{Budget, Receipt};
 /// All other failures are plain errors, including gRPC's `UNAVAILABLE` and the errors of a
 /// function. If such an error means overload, classify it as [`Failure::overload`].
 ///
+/// Refunds add load, which can fill the queue of a busy service. So they pause for 60 windows, by
+/// default ten minutes, if the retries have exceeded the limit while over 1 % of the window's calls
+/// were cut off: by a timeout, a deadline, their caller or an inner layer.
+///
 /// To limit all retries, set the [`reserve`](WindowedConfig::reserve) to zero. Successes are then
 /// not refunded.
 ///
@@ -58,6 +62,8 @@ use super::{Budget, Receipt};
 #[derive(Debug)]
 pub struct WindowedBudget {
     entered: EnteredCalls,
+    /// The attempts that have timed out, were dropped, or were rejected by an inner layer.
+    cut_off: AtomicU64,
     window: Lock<Window>,
 }
 
@@ -138,6 +144,7 @@ impl WindowedBudget {
     fn from_valid(config: WindowedConfig) -> Self {
         Self {
             entered: EnteredCalls::default(),
+            cut_off: AtomicU64::new(0),
             window: Lock::new(Window::new(config, time::now())),
         }
     }
@@ -146,7 +153,7 @@ impl WindowedBudget {
     pub fn balance(&self) -> u64 {
         let now = time::now();
         let mut window = self.window.lock();
-        window.update(self.entered.total(), now);
+        self.update_window(&mut window, now);
         window.balance(now)
     }
 
@@ -159,9 +166,15 @@ impl WindowedBudget {
         config.validate()?;
         let now = time::now();
         let mut window = self.window.lock();
-        window.update(self.entered.total(), now);
+        self.update_window(&mut window, now);
         window.reconfigure(config, now);
         Ok(())
+    }
+
+    fn update_window(&self, window: &mut Window, now: Instant) {
+        // Ordering: Relaxed suffices, as for `EnteredCalls`: only the counter's growth matters.
+        window.count_cut_off(self.cut_off.load(Ordering::Relaxed));
+        window.update(self.entered.total(), now);
     }
 
     #[cold]
@@ -169,7 +182,7 @@ impl WindowedBudget {
         let now = time::now();
         // If another thread holds the lock, that thread updates the window.
         if let Some(mut window) = self.window.try_lock() {
-            window.update(self.entered.total(), now);
+            self.update_window(&mut window, now);
         }
     }
 }
@@ -190,16 +203,14 @@ impl Budget for WindowedBudget {
 
     fn withdraw(&self, now: Instant, failure: Option<Failure>) -> Option<Receipt> {
         let mut window = self.window.lock();
-        window.update(self.entered.total(), now);
+        self.update_window(&mut window, now);
         let after_pushback = failure
             .is_some_and(|failure| matches!(failure.requested_pushback(), Pushback::After(_)));
         let slot = window.withdraw(now, after_pushback)?;
         let is_plain_error = |failure: Failure| !failure.is_overload() && !failure.is_timeout();
         let withdrawal = Withdrawal {
             slot,
-            refunds_success: window.has_reserve()
-                && !after_pushback
-                && failure.is_some_and(is_plain_error),
+            refunds_success: !after_pushback && failure.is_some_and(is_plain_error),
         };
         Some(withdrawal.receipt())
     }
@@ -210,9 +221,18 @@ impl Budget for WindowedBudget {
 
     #[inline]
     fn settle(&self, receipt: Option<Receipt>, outcome: Outcome) {
-        let Some(receipt) = receipt else { return };
-        if outcome == Outcome::Success && Withdrawal::of(receipt).refunds_success {
-            self.refund(receipt);
+        match (outcome, receipt) {
+            (Outcome::Success, Some(receipt)) if Withdrawal::of(receipt).refunds_success => {
+                self.window
+                    .lock()
+                    .record_success(Withdrawal::of(receipt).slot);
+            }
+            (Outcome::Success, _) => {}
+            (Outcome::Failure(failure), _) if !failure.is_timeout() => {}
+            (Outcome::Failure(_) | Outcome::Ignored, _) => {
+                // Ordering: Relaxed pairs with the load in `update_window`.
+                self.cut_off.fetch_add(1, Ordering::Relaxed);
+            }
         }
     }
 }

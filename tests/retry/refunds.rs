@@ -1,15 +1,16 @@
 //! The default budget refunds a retry that succeeds after a plain error.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use http::{Request, Response};
 use mainstay::retry::{RetryConfig, RetryLayer, WindowedBudget};
 use mainstay::timeout::TimeoutLayer;
 use mainstay::{Attempt, Rng};
 use test_support::{MS, SECOND};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
@@ -131,4 +132,49 @@ async fn outage_gets_no_more_retries_than_the_ratio() {
     let (successes, requests) = with_failures(RetryConfig::default(), 1).await;
     assert_eq!(successes, 0);
     assert!(requests * 100 <= 121 * CALLS, "{requests}");
+}
+
+/// Returns a service with one worker that needs 10 ms for a request. A third of its responses are
+/// errors. A request stays in the queue after its timeout.
+fn flaky_queue() -> Client {
+    let (rng, idle_at) = (Rng::seeded(1), Arc::new(Mutex::new(Instant::now())));
+    let service = service_fn(move |_| {
+        let mut idle_at = idle_at.lock().unwrap();
+        *idle_at = Instant::now().max(*idle_at) + 10 * MS;
+        let (end, status) = (*idle_at, if rng.bits() % 3 == 0 { 500 } else { 200 });
+        async move {
+            sleep_until(end).await;
+            Ok::<_, BoxError>(Response::builder().status(status).body(())?)
+        }
+    });
+    Client::new(TimeoutLayer::new("test", 500 * MS).unwrap().layer(service))
+}
+
+/// Starts a call after each `gap` for the time `span`. Returns the percentage that succeeds.
+async fn percent_of_successes(client: &Client, gap: Duration, span: Duration) -> usize {
+    let (end, mut calls) = (Instant::now() + span, Vec::new());
+    while Instant::now() < end {
+        let client = client.clone();
+        calls.push(tokio::spawn(async move { succeeds(&client).await }));
+        sleep(gap).await;
+    }
+    let results = futures::future::try_join_all(calls).await.unwrap();
+    100 * results.iter().filter(|is_success| **is_success).count() / results.len()
+}
+
+/// At 77 calls a second, all retries would exceed the capacity. Without refunds, 80 % succeed.
+#[tokio::test(start_paused = true)]
+async fn refunds_that_fill_a_queue_pause_for_ten_minutes() {
+    let retry = RetryLayer::http("test", 3).unwrap().rng(Rng::seeded(2));
+    let client = Client::new(retry.layer(flaky_queue()));
+    percent_of_successes(&client, 13 * MS, 30 * SECOND).await;
+    let busy = percent_of_successes(&client, 13 * MS, 30 * SECOND).await;
+    assert!(busy >= 78, "{busy}");
+
+    sleep(500 * SECOND).await;
+    let paused = percent_of_successes(&client, 20 * MS, 30 * SECOND).await;
+    assert!(paused <= 85, "{paused}");
+    sleep(40 * SECOND).await;
+    let resumed = percent_of_successes(&client, 20 * MS, 30 * SECOND).await;
+    assert!(resumed >= 94, "{resumed}");
 }
