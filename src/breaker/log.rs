@@ -275,7 +275,7 @@ impl Outage {
     }
 }
 
-/// Logs an outage whose calls are too rare or too slow to open the circuit.
+/// Logs an outage whose calls are too rare, too slow or too close together to open the circuit.
 pub(super) fn warn_of_quiet_outage(
     labels: &Labels,
     streak: u32,
@@ -287,7 +287,8 @@ pub(super) fn warn_of_quiet_outage(
         "calls fail, but the circuit stays closed",
         format_args!(
             "{streak} consecutive attempts failed{last}; the window has fewer than `min_calls` \
-             results; to fail fast, use the textbook breaker with `consecutive_failures`"
+             results, or only those of one short burst; to fail fast, use the textbook breaker \
+             with `consecutive_failures`"
         ),
     );
 }

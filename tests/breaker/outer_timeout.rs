@@ -18,11 +18,11 @@ fn textbook() -> BreakerConfig {
 
 /// Works for the time `before`, and then makes a call that hangs. A timeout layer ends both.
 async fn hang_after(before: Duration, service: &Guarded) {
-    let job = service_fn(async |()| {
+    let work = service_fn(async |()| {
         sleep(before).await;
         call(service, Act::hang()).await
     });
-    let limited = TimeoutLayer::new("job", LIMIT).unwrap().layer(job);
+    let limited = TimeoutLayer::new("work", LIMIT).unwrap().layer(work);
     limited.oneshot(()).await.unwrap_err();
 }
 
@@ -39,8 +39,8 @@ async fn attempt_counts_from_nine_tenths_of_the_limit() {
 async fn callers_deadline_does_not_count() {
     for (left, state) in [(LIMIT, State::Closed), (LIMIT + MS, State::Open)] {
         let (service, handle) = breaker(textbook());
-        let job = hang_after(Duration::ZERO, &service);
-        Deadline::within(left).scope(job).await;
+        let work = hang_after(Duration::ZERO, &service);
+        Deadline::within(left).scope(work).await;
         assert_eq!(handle.state(), state, "{left:?}");
     }
 }
@@ -48,8 +48,8 @@ async fn callers_deadline_does_not_count() {
 #[tokio::test(start_paused = true)]
 async fn caller_that_leaves_before_the_limit_does_not_count() {
     let (service, handle) = breaker(textbook());
-    let job = hang_after(Duration::ZERO, &service);
-    timeout(1999 * MS, job).await.unwrap_err();
+    let work = hang_after(Duration::ZERO, &service);
+    timeout(1999 * MS, work).await.unwrap_err();
     assert_eq!(handle.state(), State::Closed);
 }
 
@@ -77,4 +77,19 @@ async fn timeout_of_a_server_opens_its_clients_circuit() {
     let response = app.oneshot(request).await.unwrap();
     assert!(response.status().is_server_error());
     assert_eq!(circuit.state(), State::Open);
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_that_may_wait_for_an_upload_does_not_count() {
+    for (method, state) in [("GET", State::Open), ("POST", State::Closed)] {
+        let layer = BreakerLayer::http("upstream", textbook()).unwrap();
+        let circuit = layer.handle();
+        let client = layer.layer(service_fn(|_: http::Request<()>| {
+            std::future::pending::<Result<http::Response<()>, BoxError>>()
+        }));
+        let gateway = TimeoutLayer::new("gateway", LIMIT).unwrap().layer(client);
+        let request = http::Request::builder().method(method).body(()).unwrap();
+        gateway.oneshot(request).await.unwrap_err();
+        assert_eq!(circuit.state(), state, "{method}");
+    }
 }

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use mainstay::breaker::{BreakerHandle, State};
 use mainstay::retry::{Jitter, RetryConfig};
 use mainstay::stack::{HttpClient, Stack, StackBuilder};
-use test_support::{MS, SECOND};
+use test_support::{Events, MS, SECOND};
 use tokio::time::sleep;
 use tower::ServiceExt as _;
 
@@ -98,6 +98,18 @@ async fn failed_last_attempts_do_not_end_the_wait() {
         outage.start(Call::read(BURST));
         assert_eq!(outage.state_after(5 * MS).await, state, "{span:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn burst_that_is_lost_before_the_circuit_opens_logs_a_warning() {
+    let events = Events::capture();
+    let outage = Outage::new(stack(2, 20 * MS), Responds(502));
+    outage.start_burst(Call::read);
+    let warnings = || events.warnings_with("calls fail, but the circuit stays closed");
+    assert_eq!(outage.state_after(10 * MS).await, State::Closed);
+    assert_eq!(warnings().len(), 0, "the retries may still succeed");
+    assert_eq!(outage.state_after(SECOND).await, State::Closed);
+    assert_eq!(warnings().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
