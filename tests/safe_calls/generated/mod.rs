@@ -89,7 +89,8 @@ async fn run(setup: &Setup, faults: Faults, rng: &Rng) -> Vec<Write> {
 /// Returns the rule that one call has broken, if there is one.
 fn violation_of_call(setup: &Setup, write: &Write, call: (u32, Report)) -> Option<&'static str> {
     let (number, report) = call;
-    // docs/errors.md: a report covers only its own call. But a client sees the retries of a workflow.
+    // docs/errors.md: a report covers only its own call. But a client sees the retries of a
+    // workflow.
     let covers_earlier_calls = setup.workflow != Workflow::Loop && !setup.may_hide_a_result();
     let is_covered = |run: &u32| *run == number || (covers_earlier_calls && *run < number);
     match report {

@@ -160,7 +160,8 @@ impl Program {
         }
     }
 
-    /// Returns the number of a new call. If the workflow cancels the call, its report stays unknown.
+    /// Returns the number of a new call. If the workflow cancels the call, its report stays
+    /// unknown.
     fn begin_call(&self, id: u32) -> usize {
         let mut calls = self.calls.lock().unwrap();
         calls.push((id, Report::Unknown));

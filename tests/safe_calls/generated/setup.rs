@@ -254,7 +254,8 @@ impl Setup {
         Some(words)
     }
 
-    /// docs/retry.md: a client with `Nested::Retry` does not see the earlier attempts of its workflow.
+    /// docs/retry.md: a client with `Nested::Retry` does not see the earlier attempts of its
+    /// workflow.
     pub(super) fn may_hide_a_result(&self) -> bool {
         self.workflow == Workflow::Retries && self.has_line(NESTED_RETRY)
     }
