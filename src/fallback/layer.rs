@@ -31,7 +31,8 @@ pub struct FallbackLayer<A, K = ByError, R = bool> {
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(super) enabled: Toggle,
-    shared_keys: Settings<Option<bool>>,
+    /// The setting `shared_keys`.
+    has_shared_keys: Settings<Option<bool>>,
     has_warned_of_key: Toggle,
     calls: Calls,
     responded: [(&'static str, Counter); 4],
@@ -69,7 +70,7 @@ impl Shared {
         };
         Self {
             enabled: Toggle::new(true),
-            shared_keys: Settings::new(None),
+            has_shared_keys: Settings::new(None),
             has_warned_of_key: Toggle::new(false),
             responded: ["response", "error", "rejection", "switched_off"].map(responded),
             missed: ["may_have_run", "no_answer"].map(missed),
@@ -97,7 +98,7 @@ impl Shared {
     /// Returns true if the second service may get a keyed write. Warns once if the user has not
     /// decided, because a healthy day shows no other sign of the default.
     pub(super) fn shares_keys(&self) -> bool {
-        let setting = **self.shared_keys.get();
+        let setting = **self.has_shared_keys.get();
         if setting.is_none() && self.has_warned_of_key.turn_on_first() {
             warning(
                 self.calls.labels(),
@@ -218,13 +219,13 @@ impl LayerControl for FallbackHandle {
     fn current(&self) -> FallbackConfig {
         FallbackConfig {
             enabled: self.shared.enabled.is_on(),
-            shared_keys: **self.shared.shared_keys.get(),
+            shared_keys: **self.shared.has_shared_keys.get(),
         }
     }
 
     fn apply(&self, config: FallbackConfig) {
         self.shared.enabled.turn(config.enabled);
-        self.shared.shared_keys.set(config.shared_keys);
+        self.shared.has_shared_keys.set(config.shared_keys);
     }
 
     fn is_evictable(&self, _: Duration, _: Instant) -> bool {
