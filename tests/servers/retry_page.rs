@@ -75,7 +75,11 @@ async fn inner_stack_retries_only_with_nested_retry() {
     let nested = Stack::client("prices").retry(RetryConfig::default().nested(Nested::Retry));
     for (builder, attempts) in [(Stack::client("prices"), 1), (nested, 3)] {
         let inner = builder.build().unwrap().layer(runs.failing_server());
-        let outer: FunctionStack = Stack::plain_client("outer").retry(3).build().unwrap().into();
+        let outer: FunctionStack = Stack::plain_client("outer")
+            .retry(3)
+            .build()
+            .unwrap()
+            .into();
         let call = || inner.clone().oneshot(get_request("/"));
         outer.run(call).await.unwrap();
         assert_eq!(runs.take(), attempts);

@@ -101,7 +101,10 @@ mod scatter {
     include!("../../../examples/recipes/scatter.rs");
 }
 
-#[expect(unreachable_pub, reason = "the page's module stands in for another crate")]
+#[expect(
+    unreachable_pub,
+    reason = "the page's module stands in for another crate"
+)]
 mod sdk_client {
     mod tests;
 
