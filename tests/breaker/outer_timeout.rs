@@ -2,6 +2,7 @@
 
 use mainstay::Deadline;
 use mainstay::breaker::{Cancelled, State};
+use mainstay::http::ReplayBody;
 use mainstay::stack::Stack;
 use mainstay::timeout::TimeoutLayer;
 use test_support::MS;
@@ -79,17 +80,43 @@ async fn timeout_of_a_server_opens_its_clients_circuit() {
     assert_eq!(circuit.state(), State::Open);
 }
 
+/// Sends `request` to a service that hangs, and returns the circuit's state after the timeout.
+async fn state_after<B>(request: http::Request<B>) -> State {
+    let layer = BreakerLayer::http("upstream", textbook()).unwrap();
+    let client = layer.layer(service_fn(|_| {
+        std::future::pending::<Result<http::Response<()>, BoxError>>()
+    }));
+    let gateway = TimeoutLayer::new("gateway", LIMIT).unwrap().layer(client);
+    gateway.oneshot(request).await.unwrap_err();
+    layer.handle().state()
+}
+
 #[tokio::test(start_paused = true)]
-async fn request_that_may_wait_for_an_upload_does_not_count() {
-    for (method, state) in [("GET", State::Open), ("POST", State::Closed)] {
-        let layer = BreakerLayer::http("upstream", textbook()).unwrap();
-        let circuit = layer.handle();
-        let client = layer.layer(service_fn(|_: http::Request<()>| {
-            std::future::pending::<Result<http::Response<()>, BoxError>>()
-        }));
-        let gateway = TimeoutLayer::new("gateway", LIMIT).unwrap().layer(client);
-        let request = http::Request::builder().method(method).body(()).unwrap();
-        gateway.oneshot(request).await.unwrap_err();
-        assert_eq!(circuit.state(), state, "{method}");
+async fn forwarded_request_counts_only_without_a_body() {
+    let forwarded = |method| {
+        let from_axum = axum::extract::OriginalUri(http::Uri::default());
+        http::Request::builder().method(method).extension(from_axum)
+    };
+    for (request, state) in [
+        (http::Request::post("/"), State::Open),
+        (forwarded("GET"), State::Open),
+        (forwarded("GET").header("content-length", 5), State::Closed),
+        (forwarded("POST"), State::Closed),
+    ] {
+        let request = request.body(()).unwrap();
+        let label = format!("{request:?}");
+        assert_eq!(state_after(request).await, state, "{label}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn recorded_body_counts_only_in_grpc() {
+    for (kind, state) in [
+        ("image/png", State::Closed),
+        ("application/grpc", State::Open),
+    ] {
+        let request = http::Request::post("/").header("content-type", kind);
+        let request = ReplayBody::record(request.body("data".to_owned()).unwrap(), 1024);
+        assert_eq!(state_after(request).await, state, "{kind}");
     }
 }
