@@ -19,14 +19,11 @@ pub(crate) struct Substitutes {
 }
 
 impl Substitutes {
-    /// Runs `future`, and also returns its reports. An outer watch gets the fallback's mark too.
-    pub(crate) async fn watch<F: Future>(future: F) -> (F::Output, Self) {
+    /// Runs `future`, and also returns its reports. As an `async fn`, it would store `future` once
+    /// more.
+    pub(crate) fn watch<F: Future>(future: F) -> impl Future<Output = (F::Output, Self)> {
         let watched = async { (future.await, REPORTED.with(RefCell::take)) };
-        let (output, seen) = REPORTED.scope(RefCell::default(), watched).await;
-        if let Some(mark) = &seen.degraded {
-            mark.report();
-        }
-        (output, seen)
+        REPORTED.scope(RefCell::default(), watched)
     }
 
     /// Reports an injected response to the watch around the current poll, if there is one.
@@ -57,6 +54,9 @@ impl Degraded {
     /// Tasks that `future` spawns are not watched.
     pub async fn watch<F: Future>(future: F) -> (F::Output, Option<Self>) {
         let (output, seen) = Substitutes::watch(future).await;
+        if let Some(mark) = &seen.degraded {
+            mark.report();
+        }
         if seen.is_injected {
             Substitutes::report_injected();
         }
