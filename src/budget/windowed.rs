@@ -29,7 +29,7 @@ use super::{Budget, Receipt};
 ///
 /// Refunds add load, which can fill the queue of a busy service. So they pause for 60 windows, by
 /// default ten minutes, if the retries have exceeded the limit while over 1 % of the window's calls
-/// were cut off: by a timeout, a deadline, their caller or an inner layer.
+/// were cut off: by a timeout, a deadline, their caller, a faster hedge or an inner layer.
 ///
 /// To limit all retries, set the [`reserve`](WindowedConfig::reserve) to zero. Successes are then
 /// not refunded.
