@@ -88,7 +88,7 @@ async fn own_error_keeps_its_status_only_if_unwrapped() {
 
     let response = match call().await.unwrap_err().into_error() {
         Error::Inner(own) => own.into_response(),
-        other => other.into_response(),
+        other @ Error::Rejected(_) => other.into_response(),
     };
     assert_eq!(response.status(), 404);
 }

@@ -7,7 +7,7 @@ pub fn shop(transport: sdk::Transport) -> Result<sdk::Client, ConfigError> {
     let service = stack.build()?.service(transport);
     let service = service.map_err(|error: Error<sdk::Error>| match error {
         Error::Inner(error) => error,
-        rejected => sdk::Error::Other(rejected.into()),
+        Error::Rejected(it) => sdk::Error::Other(it.into()),
     });
     Ok(sdk::Client::new(service))
 }

@@ -37,12 +37,11 @@ impl Settlement {
             Err(error) => error,
         };
         let is_final = match &error {
-            Error::Inner(LedgerError::Invalid(_)) => true,
+            Error::Inner(error) => matches!(error, LedgerError::Invalid(_)),
             Error::Rejected(rejection) => matches!(
                 rejection.kind(),
                 Kind::KeyMissing | Kind::KeyReused | Kind::ResultUnavailable
             ),
-            _ => false,
         };
         let reason = error.to_string();
         if is_final {

@@ -20,7 +20,7 @@ fn towers_error(error: Error<io::Error>) -> BoxError {
         Error::Inner(error) => error.into(),
         Error::Rejected(it) if it.kind() == Kind::Timeout => Elapsed::new().into(),
         Error::Rejected(it) if it.kind() == Kind::BulkheadFull => Overloaded::new().into(),
-        other => other.into(),
+        other @ Error::Rejected(_) => other.into(),
     }
 }
 
