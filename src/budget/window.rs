@@ -9,8 +9,7 @@
 //! - W1: the window that ends at an allowed extra attempt has no more of them than `ratio` of the
 //!   calls that entered in it, or `floor` for each of its seconds if that is more; plus those from
 //!   the reserve. Refunded attempts do not count.
-//! - W2: the sums equal the sums over the slots.
-//! - W3: no operation takes longer after a long idle time.
+//! - W2: no operation takes longer after a long idle time.
 
 use crate::time::{Instant, nanos};
 
@@ -44,20 +43,23 @@ pub(super) struct Window {
     /// The first slot in which successes are refunded again.
     refunds_resume: u64,
     slots: [Slot; RETRY_SLOTS],
-    calls: u64,
-    spent: u64,
     /// When the reserve will be full, in nanoseconds since `created`.
     reserve_full_at: u64,
     created: Instant,
 }
 
+/// The counts are small, because each key of a `PerKeyLayer` has a budget. They saturate.
 #[derive(Clone, Copy, Debug, Default)]
 struct Slot {
-    calls: u64,
-    spent: u64,
+    calls: u32,
+    spent: u32,
     /// The part of `spent` that has succeeded, and may be refunded.
-    succeeded: u64,
-    cut_off: u64,
+    succeeded: u32,
+    cut_off: u32,
+}
+
+fn slot_count(count: u64) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
 }
 
 impl Window {
@@ -70,8 +72,6 @@ impl Window {
             counted_cut_off: 0,
             refunds_resume: 0,
             slots: [Slot::default(); RETRY_SLOTS],
-            calls: 0,
-            spent: 0,
             reserve_full_at: 0,
             created: now,
         }
@@ -85,9 +85,8 @@ impl Window {
     pub(super) fn update(&mut self, entered: u64, now: Instant) {
         let new = entered.saturating_sub(self.counted);
         self.counted = self.counted.saturating_add(new);
-        self.calls = self.calls.saturating_add(new);
         let slot = self.slot_mut(self.current);
-        slot.calls = slot.calls.saturating_add(new);
+        slot.calls = slot.calls.saturating_add(slot_count(new));
         self.advance(self.slot_at(now));
     }
 
@@ -96,7 +95,7 @@ impl Window {
         let new = total.saturating_sub(self.counted_cut_off);
         self.counted_cut_off = self.counted_cut_off.saturating_add(new);
         let slot = self.slot_mut(self.current);
-        slot.cut_off = slot.cut_off.saturating_add(new);
+        slot.cut_off = slot.cut_off.saturating_add(slot_count(new));
     }
 
     /// Takes an extra attempt at `now`, if one is allowed, and returns the slot in which it counts.
@@ -137,15 +136,23 @@ impl Window {
     ///
     /// The refunds in the window are withdrawn too. So the retries stop, and the queue can drain.
     fn pause_refunds_if_congested(&mut self) {
-        let has_added_load = u128::from(self.spent) > self.allowed() && self.refunds() > 0;
+        let has_added_load = u128::from(self.spent()) > self.allowed() && self.refunds() > 0;
         let cut_off = self.sum(|slot| slot.cut_off);
-        if has_added_load && cut_off.saturating_mul(CALLS_PER_CUT_OFF) > self.calls {
+        if has_added_load && cut_off.saturating_mul(CALLS_PER_CUT_OFF) > self.calls() {
             self.refunds_resume = self.current.saturating_add(PAUSE_SLOTS);
         }
     }
 
-    fn sum(&self, part: fn(&Slot) -> u64) -> u64 {
-        self.slots.iter().map(part).fold(0, u64::saturating_add)
+    fn calls(&self) -> u64 {
+        self.sum(|slot| slot.calls)
+    }
+
+    fn spent(&self) -> u64 {
+        self.sum(|slot| slot.spent)
+    }
+
+    fn sum(&self, part: fn(&Slot) -> u32) -> u64 {
+        self.slots.iter().map(part).map(u64::from).sum()
     }
 
     fn is_counted(&self, slot: u64) -> bool {
@@ -177,7 +184,6 @@ impl Window {
     }
 
     fn spend(&mut self) -> u64 {
-        self.spent = self.spent.saturating_add(1);
         let slot = self.slot_mut(self.current);
         slot.spent = slot.spent.saturating_add(1);
         self.current
@@ -188,10 +194,7 @@ impl Window {
     pub(super) fn refund(&mut self, slot: u64) {
         if self.is_counted(slot) {
             let slot = self.slot_mut(slot);
-            if let Some(left) = slot.spent.checked_sub(1) {
-                slot.spent = left;
-                self.spent = self.spent.saturating_sub(1);
-            }
+            slot.spent = slot.spent.saturating_sub(1);
         }
     }
 
@@ -203,7 +206,7 @@ impl Window {
 
     /// Returns how many extra attempts the calls in the window allow, or the floor if that is more.
     fn allowed(&self) -> u128 {
-        let share = u128::from(self.calls)
+        let share = u128::from(self.calls())
             .saturating_mul(self.config.ratio.millionths().into())
             .checked_div(MILLION)
             .unwrap_or(0);
@@ -212,7 +215,7 @@ impl Window {
 
     /// Returns how many of those are left.
     fn allowance(&self) -> u64 {
-        let counted = self.spent.saturating_sub(self.refunds());
+        let counted = self.spent().saturating_sub(self.refunds());
         let left = self.allowed().saturating_sub(counted.into());
         u64::try_from(left).unwrap_or(u64::MAX)
     }
@@ -224,10 +227,9 @@ impl Window {
         if config.window != self.config.window {
             // Skips enough slots that no earlier receipt matches a slot.
             let next = self.current.saturating_add(CALL_SLOTS).saturating_add(1);
-            let spent = self.spent;
+            let spent = slot_count(self.spent());
             self.advance(next);
             self.origin = (now, next);
-            self.spent = spent;
             self.slot_mut(next).spent = spent;
         }
         self.config = config;
@@ -249,11 +251,9 @@ impl Window {
             let slot = self.current.saturating_add(step);
             // Calls stop counting after their tenth slot; extra attempts stop after their eleventh.
             if let Some(oldest) = slot.checked_sub(CALL_SLOTS) {
-                let calls = std::mem::take(&mut self.slot_mut(oldest).calls);
-                self.calls = self.calls.saturating_sub(calls);
+                self.slot_mut(oldest).calls = 0;
             }
-            let expired = std::mem::take(self.slot_mut(slot));
-            self.spent = self.spent.saturating_sub(expired.spent);
+            *self.slot_mut(slot) = Slot::default();
         }
         self.current = self.current.max(to);
     }

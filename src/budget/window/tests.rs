@@ -61,7 +61,7 @@ fn earlier_clock_reading_changes_nothing() {
 }
 
 #[test]
-fn refund_applies_only_to_its_own_slot_w2() {
+fn refund_applies_only_to_its_own_slot() {
     let start = time::now();
     let mut window = Window::new(config(0, 1), start); // 10 in a window
     let slot = window.withdraw(time::now(), false).unwrap();
@@ -79,7 +79,7 @@ fn refund_applies_only_to_its_own_slot_w2() {
 }
 
 #[test]
-fn update_after_a_century_idle_is_bounded_w3() {
+fn update_after_a_century_idle_is_bounded_w2() {
     let start = time::now();
     let mut window = Window::new(config(20, 10), start);
     window.update(1000, start);
@@ -88,7 +88,7 @@ fn update_after_a_century_idle_is_bounded_w3() {
     let shortest = config(20, 10).window(Duration::from_millis(1));
     window.reconfigure(shortest, start);
     window.update(1000, start + years); // 3e13 slots
-    assert_eq!((window.calls, window.spent), (0, 0));
+    assert_eq!((window.calls(), window.spent()), (0, 0));
 }
 
 #[test]
@@ -98,11 +98,11 @@ fn new_window_drops_old_calls_but_keeps_retries() {
     window.update(100, start);
     let slot = window.withdraw(time::now(), false).unwrap();
     window.reconfigure(config(50, 10).window(2 * SECOND), start);
-    assert_eq!((window.calls, window.spent), (0, 1));
+    assert_eq!((window.calls(), window.spent()), (0, 1));
     window.refund(slot);
-    assert_eq!(window.spent, 1, "an old receipt has no effect");
+    assert_eq!(window.spent(), 1, "an old receipt has no effect");
     window.update(100, start + 3 * SECOND);
-    assert_eq!(window.spent, 0);
+    assert_eq!(window.spent(), 0);
 }
 
 /// Keeps every call and every extra attempt with its time, and calculates all sums from them.
@@ -173,12 +173,6 @@ impl Drop for Seed {
     }
 }
 
-fn check_sums(window: &Window) {
-    let spent: u64 = window.slots.iter().map(|slot| slot.spent).sum();
-    let calls: u64 = window.slots.iter().map(|slot| slot.calls).sum();
-    assert_eq!((window.spent, window.calls), (spent, calls), "W2");
-}
-
 fn below(rng: &Rng, bound: usize) -> usize {
     usize::try_from(rng.bits() >> 32).unwrap() % bound
 }
@@ -228,7 +222,7 @@ fn run(seed: u64) {
                 model.last_clock_reading = now;
                 if next.window != config.window {
                     model.calls.clear();
-                    model.spent = (0..window.spent).map(|_| now).collect();
+                    model.spent = (0..window.spent()).map(|_| now).collect();
                     receipts.clear();
                 }
                 config = next;
@@ -248,12 +242,11 @@ fn run(seed: u64) {
                 }
             }
         }
-        check_sums(&window);
     }
 }
 
 #[test]
-fn random_schedules_match_the_model_w1_w2() {
+fn random_schedules_match_the_model_w1() {
     match std::env::var("MAINSTAY_SEED") {
         Ok(seed) => run(seed.parse().expect("MAINSTAY_SEED is a number")),
         Err(_) => (0..short_or(100, rounds(10_000))).for_each(run),
