@@ -16,7 +16,7 @@ use crate::step;
 
 const CALLS: u32 = 1000;
 
-/// Returns the retries of calls of which every second one fails at its first attempt.
+/// Returns the number of retries, if every second call fails at its first attempt.
 async fn retries(config: RetryConfig) -> usize {
     let backend = Backend::from_fn(|call, earlier| match (call.id % 2, earlier) {
         (0, 0) => (MS, Responds(500)),
