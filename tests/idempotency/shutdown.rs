@@ -5,6 +5,7 @@
 #[expect(dead_code, reason = "this step has only words")]
 mod changelog;
 
+use std::pin::pin;
 use std::time::Duration;
 
 use mainstay::idempotency::{IdempotencyConfig, RunOnce};
@@ -120,6 +121,50 @@ async fn drain_waits_for_the_release_of_a_slow_claim() {
         assert_eq!(start.elapsed(), 1200 * MS);
         assert!(store.entries().is_empty(), "{claim:?}");
     }
+}
+
+/// Each operation needs its second try, so both together outlast three store timeouts.
+#[tokio::test(start_paused = true)]
+async fn drain_waits_for_a_claim_and_a_release_that_are_resent() {
+    let store = MapStore::default();
+    let node = store.node();
+    for op in [Op::Claim, Op::Release] {
+        node.always(op, Fault::Delay(900 * MS));
+        node.next(op, Fault::Delay(60 * SECOND));
+    }
+    let once = RunOnce::single_tenant("payments", IdempotencyConfig::at_most_once(), node).unwrap();
+    pay(&once, "a", 60 * SECOND);
+    sleep(100 * MS).await;
+    once.handle().drain(Deadline::NEVER).await;
+    assert!(store.entries().is_empty());
+}
+
+/// A consumer that leaves its loop can keep a stream of such calls in scope.
+#[tokio::test(start_paused = true)]
+async fn call_that_is_no_longer_polled_delays_the_end_by_3_s() {
+    for form in ["drain", "registered", "not registered"] {
+        let (once, _store) = payments(Fault::SlowReply(5 * MS));
+        let mut call = pin!(once.run("a", async || Ok::<_, &str>(())));
+        assert!(futures::poll!(&mut call).is_pending());
+        let start = Instant::now();
+        match form {
+            "drain" => _ = once.handle().drain(Deadline::within(20 * SECOND)).await,
+            "registered" => _ = shut_down(&registry_of(&once)).await,
+            _ => _ = shut_down(&Registry::new()).await,
+        }
+        assert_eq!(start.elapsed(), 3 * SECOND, "{form}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropping_the_unpolled_call_releases_its_key_at_once() {
+    Row::of("`Shutdown` and `drain` wait").assert_text("Drop unpolled calls");
+    let (once, store) = payments(Fault::SlowReply(5 * MS));
+    let mut call = Box::pin(once.run("a", async || Ok::<_, &str>(())));
+    assert!(futures::poll!(&mut call).is_pending());
+    drop(call);
+    assert_eq!(shut_down(&Registry::new()).await, 5 * MS + RELEASE_TIME);
+    assert!(store.entries().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
