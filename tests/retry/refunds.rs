@@ -178,3 +178,16 @@ async fn refunds_that_fill_a_queue_pause_for_ten_minutes() {
     let resumed = percent_of_successes(&client, 20 * MS, 30 * SECOND).await;
     assert!(resumed >= 94, "{resumed}");
 }
+
+/// The queue fills once in ten minutes, because the refunds then pause.
+#[tokio::test(start_paused = true)]
+async fn refunds_cost_a_nearly_full_service_few_calls() {
+    let percent = async |config: RetryConfig| {
+        let retry = RetryLayer::http("test", config).unwrap();
+        let client = Client::new(retry.rng(Rng::seeded(2)).layer(flaky_queue()));
+        percent_of_successes(&client, 13 * MS, 600 * SECOND).await
+    };
+    let with_refunds = percent(RetryConfig::default()).await;
+    let without = percent(RetryConfig::default().budget_reserve(0)).await;
+    assert!(with_refunds + 2 >= without, "{with_refunds}, {without}");
+}
