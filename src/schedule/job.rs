@@ -70,7 +70,8 @@ impl<T: Store> PeriodicJob<T> {
     /// repeats, so leave it in UTC.
     ///
     /// The period's start is then a local time too. To skip a late start, compare it with this
-    /// clock, and not with `elapsed`.
+    /// clock, and not with `elapsed`. Do the same in a test, because `elapsed` ignores tokio's
+    /// paused clock.
     pub fn clock(mut self, now: impl Fn() -> SystemTime + Send + Sync + 'static) -> Self {
         self.clock = Arc::new(now);
         self
