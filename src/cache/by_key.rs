@@ -10,8 +10,8 @@ use crate::context::{Deadline, Priority};
 use crate::time::Instant;
 
 use super::{
-    AgeLimits, Bypass, CacheStatus, CallerLimits, Entry, EntryOf, Fetched, Footprint, Life, Read,
-    Reuse, Route, Rules, Storage, StoreOf,
+    AgeLimits, Bypass, CacheStatus, CallerLimits, Entry, EntryOf, Fetched, Footprint, InnerService,
+    Life, Read, Reuse, Route, Rules, Storage, StoreOf,
 };
 
 /// The time for which an expired result is kept. The next fetch of a busy key then counts as a
@@ -98,7 +98,7 @@ where
 {
     type Response = V;
 
-    fn route(&self, request: Req, _: u64) -> (Req, Route<Self>) {
+    fn route(&self, request: Req, _: InnerService) -> (Req, Route<Self>) {
         let limits = CallerLimits {
             age_limits: AgeLimits::default(),
             deadline: Deadline::current(),

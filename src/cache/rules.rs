@@ -66,9 +66,8 @@ pub trait Storage: Clone + Send + Sync + 'static {
 pub trait Rules<Req, Res>: Storage {
     type Response: Send + 'static;
 
-    /// Decides how the cache handles a request. `service` is an id that differs for each call of
-    /// `Layer::layer`.
-    fn route(&self, request: Req, service: u64) -> (Req, Route<Self>);
+    /// Decides how the cache handles a request for `service`.
+    fn route(&self, request: Req, service: InnerService) -> (Req, Route<Self>);
 
     /// Converts the response of a call that bypassed the cache. `reason` is `None` if the layer is
     /// off.
@@ -103,6 +102,15 @@ pub trait Rules<Req, Res>: Storage {
         status: CacheStatus,
         now: Instant,
     ) -> Self::Response;
+}
+
+/// The service below a cache.
+#[derive(Clone, Copy, Debug)]
+pub struct InnerService {
+    /// Differs for each call of `Layer::layer`.
+    pub(crate) id: u64,
+    /// True if only a layer can fail its calls. That holds for axum's routes, but not for a client.
+    pub(crate) is_infallible: bool,
 }
 
 /// The cache's handling of a request.

@@ -13,11 +13,11 @@ use http_body_util::BodyExt as _;
 use hyper_util::client::legacy::Client as HyperClient;
 use hyper_util::rt::TokioExecutor;
 use mainstay::cache::CacheStatus;
-use mainstay::http::{ReqwestService, route};
-use mainstay::stack::{BuildWith as _, SendWith as _, Stack};
+use mainstay::http::{ReplayBody, ReqwestService, route};
+use mainstay::stack::{BuildWith as _, ClientStack, SendWith as _, Stack};
 use reqwest::{Client, Proxy};
 use reqwest_middleware::ClientBuilder;
-use tower::util::BoxCloneSyncService;
+use tower::util::{BoxCloneSyncService, MapRequestLayer};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use crate::clients::{Server, client, scoped, stack_with};
@@ -72,6 +72,27 @@ async fn each_client_of_build_with_has_its_own_hits() {
 }
 
 #[tokio::test]
+async fn each_stack_of_send_with_has_its_own_hits() {
+    let (server, cache) = (Server::start(PRIVATE, 9).await, scoped(http(config())));
+    let [ann, bob] = ["ann", "bob"].map(|user| -> ClientStack {
+        let sign = MapRequestLayer::new(
+            move |mut request: http::Request<ReplayBody<reqwest::Body>>| {
+                let key = HeaderValue::from_static(user);
+                request.headers_mut().insert("x-api-key", key);
+                request
+            },
+        );
+        let stack = Stack::client("catalog").cache(cache.clone());
+        stack.around_attempt(sign).build().unwrap().into()
+    });
+    for (stack, page) in [(&ann, "1ann"), (&bob, "2bob")].repeat(2) {
+        let request = client(None).get(&server.url);
+        let response = request.send_with(stack).await.unwrap();
+        assert_eq!(response.text().await.unwrap(), page);
+    }
+}
+
+#[tokio::test]
 async fn concurrent_secret_clients_share_no_fetch() {
     for cache in caches() {
         let (server, stack) = (Server::start("max-age=3600", 9).await, stack_with(cache));
@@ -85,16 +106,20 @@ async fn concurrent_secret_clients_share_no_fetch() {
     }
 }
 
-/// The forwarded request still has the extensions of axum's router.
+/// The forwarded request still has the extensions of axum's router. If only the transport sets the
+/// origin's URL, as a balancer does, the cache sees the same request as at a route.
 #[tokio::test]
 async fn gateway_keeps_the_services_of_its_accounts_apart() {
-    for cache in caches() {
+    let forms = [true, false].map(|it| caches().map(|cache| (cache, it)));
+    for (cache, handler_sets_url) in forms.into_iter().flatten() {
         let server = Server::start("max-age=3600", 9).await;
         let stack = Stack::client("catalog").replay_bodies().cache(cache);
         let stack = stack.build().unwrap();
         let [ann, bob] = ["ann", "bob"].map(|user| {
             let transport = HyperClient::builder(TokioExecutor::new()).build_http();
+            let url = server.url.clone();
             let signed = transport.map_request(move |mut request: http::Request<_>| {
+                *request.uri_mut() = url.parse().unwrap();
                 let key = HeaderValue::from_static(user);
                 request.headers_mut().insert("x-api-key", key);
                 request
@@ -102,7 +127,9 @@ async fn gateway_keeps_the_services_of_its_accounts_apart() {
             let service = BoxCloneSyncService::new(stack.clone().service(signed));
             let url = server.url.clone();
             Router::new().fallback(move |mut request: Request| async move {
-                *request.uri_mut() = url.parse().unwrap();
+                if handler_sets_url {
+                    *request.uri_mut() = url.parse().unwrap();
+                }
                 service.oneshot(request).await.unwrap().map(Body::new)
             })
         });
@@ -128,9 +155,40 @@ async fn route_keeps_its_hits_although_axum_creates_it_again() {
     }
 }
 
-/// A stated limit: the cache cannot tell this request from one at a route.
+/// Over HTTP/2, the host is only in the URL.
 #[tokio::test(start_paused = true)]
-async fn services_that_a_handler_calls_need_the_user_as_scope() {
+async fn rewritten_path_keeps_the_hits_of_each_host() {
+    let page = get(async || (headers(FRESH), "page"));
+    let rewrite = MapRequestLayer::new(|mut request: Request| {
+        *request.uri_mut() = http::Uri::from_static("/new");
+        request
+    });
+    let layers = (rewrite, route(scoped(http(config()))));
+    let app = Router::new().route("/old", page.layer(layers));
+    for expected in [CacheStatus::Miss, CacheStatus::Hit] {
+        for url in ["https://ann.test/old", "https://bob.test/old"] {
+            let request = Request::get(url).body(Body::empty()).unwrap();
+            let response = app.clone().oneshot(request).await.unwrap();
+            assert_eq!(response.extensions().get(), Some(&expected), "{url}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn route_keeps_its_hits_inside_a_servers_stack() {
+    let stack = Stack::server("shop").around_handler(scoped(http(config())));
+    let page = get(async || (headers(FRESH), "page"));
+    let app = Router::new().route("/page", page.layer(stack.build().unwrap()));
+    for expected in [CacheStatus::Miss, CacheStatus::Hit] {
+        let request = Request::get("/page").body(Body::empty()).unwrap();
+        let response = app.clone().oneshot(request).await.unwrap();
+        assert_eq!(response.extensions().get(), Some(&expected));
+    }
+}
+
+/// A stated limit: the cache cannot tell a service that never fails from a route.
+#[tokio::test(start_paused = true)]
+async fn infallible_services_of_a_handler_need_the_user_as_scope() {
     #[derive(Clone)]
     struct User(&'static str);
 

@@ -11,7 +11,9 @@ use http::response::Parts;
 use http::{HeaderMap, Request, Response, StatusCode, Uri};
 use http_body::Body;
 
-use crate::cache::{Bypass, CacheStatus, Entry, Fetched, Miss, Read, Reuse, Route, Rules};
+use crate::cache::{
+    Bypass, CacheStatus, Entry, Fetched, InnerService, Miss, Read, Reuse, Route, Rules,
+};
 use crate::context::{Deadline, Priority};
 use crate::guess::type_names::is_reqwest_body_without_url;
 use crate::http::ReadBody;
@@ -33,7 +35,7 @@ where
 {
     type Response = Response<ReadBody<B>>;
 
-    fn route(&self, request: Request<A>, service: u64) -> (Request<A>, Route<Self>) {
+    fn route(&self, request: Request<A>, service: InnerService) -> (Request<A>, Route<Self>) {
         let (parts, body) = request.into_parts();
         let route = self.route_of(&parts, &body, service);
         (Request::from_parts(parts, body), route)
