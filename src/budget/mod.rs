@@ -22,6 +22,7 @@ mod bucket;
 mod concurrency;
 #[cfg(all(test, mainstay_loom))]
 mod loom_tests;
+mod retry_times;
 mod throttle;
 mod token;
 mod window;
@@ -80,17 +81,24 @@ pub trait Budget: fmt::Debug + Send + Sync + 'static {
 /// It holds a number, the *note*, which has a meaning only for the budget that created it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
-pub struct Receipt(u64);
+pub struct Receipt {
+    note: u64,
+    /// The time at which a [`WindowedBudget`] allowed a retry whose success it may refund.
+    refundable_since: Option<Instant>,
+}
 
 impl Receipt {
     /// Creates a receipt with a note for the budget's own use.
     pub const fn new(note: u64) -> Self {
-        Self(note)
+        Self {
+            note,
+            refundable_since: None,
+        }
     }
 
     /// Returns the note.
     pub const fn note(self) -> u64 {
-        self.0
+        self.note
     }
 }
 

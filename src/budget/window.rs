@@ -11,9 +11,12 @@
 //!   the reserve. Refunded attempts do not count.
 //! - W2: no operation takes longer after a long idle time.
 
-use crate::time::{Instant, nanos};
+use std::time::Duration;
+
+use crate::time::{self, Instant, nanos};
 
 use super::WindowedConfig;
+use super::retry_times::RetryTimes;
 
 /// The number of slots for which a call counts.
 const CALL_SLOTS: u64 = 10;
@@ -38,14 +41,11 @@ pub(super) struct Window {
     current: u64,
     /// The total number of calls so far, including those that have left the window.
     counted: u64,
-    /// The same total for the attempts that were cut off.
-    counted_cut_off: u64,
     /// The first slot in which successes are refunded again.
     refunds_resume: u64,
+    retry_times: RetryTimes,
     slots: [Slot; RETRY_SLOTS],
-    /// When the reserve will be full, in nanoseconds since `created`.
-    reserve_full_at: u64,
-    created: Instant,
+    reserve_full_at: Instant,
 }
 
 /// The counts are small, because each key of a `PerKeyLayer` has a budget. They saturate.
@@ -69,11 +69,10 @@ impl Window {
             origin: (now, 0),
             current: 0,
             counted: 0,
-            counted_cut_off: 0,
             refunds_resume: 0,
+            retry_times: RetryTimes::default(),
             slots: [Slot::default(); RETRY_SLOTS],
-            reserve_full_at: 0,
-            created: now,
+            reserve_full_at: now,
         }
     }
 
@@ -91,9 +90,7 @@ impl Window {
     }
 
     /// Adds the attempts that were cut off since the last update. Call it before [`Self::update`].
-    pub(super) fn count_cut_off(&mut self, total: u64) {
-        let new = total.saturating_sub(self.counted_cut_off);
-        self.counted_cut_off = self.counted_cut_off.saturating_add(new);
+    pub(super) fn count_cut_off(&mut self, new: u64) {
         let slot = self.slot_mut(self.current);
         slot.cut_off = slot.cut_off.saturating_add(slot_count(new));
     }
@@ -101,24 +98,29 @@ impl Window {
     /// Takes an extra attempt at `now`, if one is allowed, and returns the slot in which it counts.
     /// Attempts from the reserve count in the window too.
     pub(super) fn withdraw(&mut self, now: Instant, after_pushback: bool) -> Option<u64> {
-        self.pause_refunds_if_congested();
+        let cut_off = self.sum(|slot| slot.cut_off);
+        if cut_off.saturating_mul(CALLS_PER_CUT_OFF) > self.calls() {
+            self.record_congestion();
+        }
         if self.allowance() == 0 {
             if self.reserve_left(now, after_pushback) == 0 {
                 return None;
             }
-            self.reserve_full_at = self
-                .reserve_full_at
-                .max(self.age(now))
-                .saturating_add(self.refill_interval());
+            let full_at = self.reserve_full_at.max(now);
+            let refill = Duration::from_nanos(self.refill_interval());
+            self.reserve_full_at = time::after(full_at, refill).unwrap_or(full_at);
         }
         Some(self.spend())
     }
 
-    /// Records that an extra attempt of `slot` has succeeded, unless that slot no longer counts.
-    pub(super) fn record_success(&mut self, slot: u64) {
+    /// Records that an extra attempt of `slot` has succeeded, `took` after it was allowed.
+    pub(super) fn record_success(&mut self, slot: u64, took: Duration) {
         if self.is_counted(slot) {
             let slot = self.slot_mut(slot);
             slot.succeeded = slot.succeeded.saturating_add(1);
+        }
+        if self.retry_times.record(took, self.current) {
+            self.record_congestion();
         }
     }
 
@@ -135,11 +137,12 @@ impl Window {
     /// Pauses the refunds if they may have filled the queue of a busy service.
     ///
     /// The refunds in the window are withdrawn too. So the retries stop, and the queue can drain.
-    fn pause_refunds_if_congested(&mut self) {
+    fn record_congestion(&mut self) {
         let has_added_load = u128::from(self.spent()) > self.allowed() && self.refunds() > 0;
-        let cut_off = self.sum(|slot| slot.cut_off);
-        if has_added_load && cut_off.saturating_mul(CALLS_PER_CUT_OFF) > self.calls() {
+        if has_added_load {
             self.refunds_resume = self.current.saturating_add(PAUSE_SLOTS);
+            // The service may have become slower for good.
+            self.retry_times = RetryTimes::default();
         }
     }
 
@@ -164,7 +167,7 @@ impl Window {
     /// wait, a retry may use the whole reserve. Other retries may use only a fifth, because a
     /// failing service causes many of them.
     fn reserve_left(&self, now: Instant, after_pushback: bool) -> u64 {
-        let used = self.reserve_full_at.saturating_sub(self.age(now));
+        let used = nanos(self.reserve_full_at.saturating_duration_since(now));
         let used = used.div_ceil(self.refill_interval().max(1));
         match self.config.floor {
             0 => 0,
@@ -177,10 +180,6 @@ impl Window {
     fn refill_interval(&self) -> u64 {
         let second = 1_000_000_000_u64;
         second.checked_div(self.config.floor.into()).unwrap_or(0)
-    }
-
-    fn age(&self, now: Instant) -> u64 {
-        nanos(now.saturating_duration_since(self.created))
     }
 
     fn spend(&mut self) -> u64 {

@@ -28,8 +28,12 @@ use super::{Budget, Receipt};
 /// function. If such an error means overload, classify it as [`Failure::overload`].
 ///
 /// Refunds add load, which can fill the queue of a busy service. So they pause for 60 windows, by
-/// default ten minutes, if the retries have exceeded the limit while over 1 % of the window's calls
-/// were cut off: by a timeout, a deadline, their caller, a faster hedge or an inner layer.
+/// default ten minutes, if the retries exceed the limit while one of these signs appears:
+///
+/// - At least 16 consecutive refunded retries, over a tenth of the window or more, each took over
+///   twice their usual time. That time includes the backoff.
+/// - Over 1 % of the window's calls were cut off: by a timeout, a deadline, their caller, a faster
+///   hedge or an inner layer.
 ///
 /// To limit all retries, set the [`reserve`](WindowedConfig::reserve) to zero. Successes are then
 /// not refunded.
@@ -62,7 +66,8 @@ use super::{Budget, Receipt};
 #[derive(Debug)]
 pub struct WindowedBudget {
     entered: EnteredCalls,
-    /// The attempts that have timed out, were dropped, or were rejected by an inner layer.
+    /// The attempts that have timed out, were dropped, or were rejected by an inner layer, since
+    /// the window was last updated.
     cut_off: AtomicU64,
     window: Lock<Window>,
 }
@@ -172,9 +177,17 @@ impl WindowedBudget {
     }
 
     fn update_window(&self, window: &mut Window, now: Instant) {
-        // Ordering: Relaxed suffices, as for `EnteredCalls`: only the counter's growth matters.
-        window.count_cut_off(self.cut_off.load(Ordering::Relaxed));
+        // Ordering: Relaxed pairs with the addition in `settle`. It publishes no other data.
+        window.count_cut_off(self.cut_off.swap(0, Ordering::Relaxed));
         window.update(self.entered.total(), now);
+    }
+
+    #[cold]
+    fn record_success(&self, receipt: Receipt) {
+        if let Some(since) = receipt.refundable_since {
+            let took = time::now().saturating_duration_since(since);
+            self.window.lock().record_success(receipt.note, took);
+        }
     }
 
     #[cold]
@@ -208,52 +221,28 @@ impl Budget for WindowedBudget {
             .is_some_and(|failure| matches!(failure.requested_pushback(), Pushback::After(_)));
         let slot = window.withdraw(now, after_pushback)?;
         let is_plain_error = |failure: Failure| !failure.is_overload() && !failure.is_timeout();
-        let withdrawal = Withdrawal {
-            slot,
-            refunds_success: !after_pushback && failure.is_some_and(is_plain_error),
-        };
-        Some(withdrawal.receipt())
+        let is_refundable = !after_pushback && failure.is_some_and(is_plain_error);
+        Some(Receipt {
+            note: slot,
+            refundable_since: is_refundable.then_some(now),
+        })
     }
 
     fn refund(&self, receipt: Receipt) {
-        self.window.lock().refund(Withdrawal::of(receipt).slot);
+        self.window.lock().refund(receipt.note);
     }
 
     #[inline]
     fn settle(&self, receipt: Option<Receipt>, outcome: Outcome) {
         match (outcome, receipt) {
-            (Outcome::Success, Some(receipt)) if Withdrawal::of(receipt).refunds_success => {
-                self.window
-                    .lock()
-                    .record_success(Withdrawal::of(receipt).slot);
-            }
-            (Outcome::Success, _) => {}
+            (Outcome::Success, Some(receipt)) => self.record_success(receipt),
+            (Outcome::Success, None) => {}
             (Outcome::Failure(failure), _) if !failure.is_timeout() => {}
             (Outcome::Failure(_) | Outcome::Ignored, _) => {
-                // Ordering: Relaxed pairs with the load in `update_window`.
+                // Ordering: Relaxed pairs with the swap in `update_window`.
                 self.cut_off.fetch_add(1, Ordering::Relaxed);
             }
         }
-    }
-}
-
-/// The contents of a receipt. A receipt holds only one number, so the flag is its lowest bit.
-struct Withdrawal {
-    /// The slot of the window in which the attempt counts.
-    slot: u64,
-    refunds_success: bool,
-}
-
-impl Withdrawal {
-    const fn of(receipt: Receipt) -> Self {
-        Self {
-            slot: receipt.note() >> 1,
-            refunds_success: receipt.note() & 1 == 1,
-        }
-    }
-
-    fn receipt(self) -> Receipt {
-        Receipt::new((self.slot << 1) | u64::from(self.refunds_success))
     }
 }
 

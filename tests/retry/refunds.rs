@@ -136,7 +136,7 @@ async fn outage_gets_no_more_retries_than_the_ratio() {
 
 /// Returns a service with one worker that needs 10 ms for a request. A third of its responses are
 /// errors. A request stays in the queue after its timeout.
-fn flaky_queue() -> Client {
+fn flaky_queue(timeout: Duration) -> Client {
     let (rng, idle_at) = (Rng::seeded(1), Arc::new(Mutex::new(Instant::now())));
     let service = service_fn(move |_| {
         let mut idle_at = idle_at.lock().unwrap();
@@ -147,7 +147,7 @@ fn flaky_queue() -> Client {
             Ok::<_, BoxError>(Response::builder().status(status).body(())?)
         }
     });
-    Client::new(TimeoutLayer::new("test", 500 * MS).unwrap().layer(service))
+    Client::new(TimeoutLayer::new("test", timeout).unwrap().layer(service))
 }
 
 /// Starts a call after each `gap` for the time `span`. Returns the percentage that succeeds.
@@ -162,21 +162,40 @@ async fn percent_of_successes(client: &Client, gap: Duration, span: Duration) ->
     100 * results.iter().filter(|is_success| **is_success).count() / results.len()
 }
 
-/// At 77 calls a second, all retries would exceed the capacity. Without refunds, 80 % succeed.
+/// At 77 calls a second, all retries would exceed the capacity. Without refunds, 80 % succeed. A
+/// long backoff hides the queue, so only the timeouts show it.
 #[tokio::test(start_paused = true)]
 async fn refunds_that_fill_a_queue_pause_for_ten_minutes() {
-    let retry = RetryLayer::http("test", 3).unwrap().rng(Rng::seeded(2));
-    let client = Client::new(retry.layer(flaky_queue()));
-    percent_of_successes(&client, 13 * MS, 30 * SECOND).await;
-    let busy = percent_of_successes(&client, 13 * MS, 30 * SECOND).await;
-    assert!(busy >= 78, "{busy}");
+    let default = RetryConfig::default;
+    // A retry counts against the budget during its backoff, so fewer calls succeed with a long one.
+    for (config, least) in [(default(), 94), (default().base_delay(2 * SECOND), 90)] {
+        let retry = RetryLayer::http("test", config)
+            .unwrap()
+            .rng(Rng::seeded(2));
+        let client = Client::new(retry.layer(flaky_queue(500 * MS)));
+        percent_of_successes(&client, 13 * MS, 30 * SECOND).await;
+        let busy = percent_of_successes(&client, 13 * MS, 30 * SECOND).await;
+        assert!(busy >= 78, "{busy}");
 
-    sleep(500 * SECOND).await;
-    let paused = percent_of_successes(&client, 20 * MS, 30 * SECOND).await;
-    assert!(paused <= 85, "{paused}");
-    sleep(40 * SECOND).await;
-    let resumed = percent_of_successes(&client, 20 * MS, 30 * SECOND).await;
-    assert!(resumed >= 94, "{resumed}");
+        sleep(490 * SECOND).await;
+        let paused = percent_of_successes(&client, 20 * MS, 30 * SECOND).await;
+        assert!(paused <= 85, "{paused}");
+        sleep(50 * SECOND).await;
+        let resumed = percent_of_successes(&client, 20 * MS, 30 * SECOND).await;
+        assert!(resumed >= least, "{resumed}");
+    }
+}
+
+/// No attempt times out, so only the durations of the retries show the queue.
+#[tokio::test(start_paused = true)]
+async fn refunds_leave_no_standing_queue_for_other_callers() {
+    let service = flaky_queue(30 * SECOND);
+    let retry = RetryLayer::http("test", 3).unwrap().rng(Rng::seeded(2));
+    let client = Client::new(retry.layer(service.clone()));
+    percent_of_successes(&client, 13 * MS, 60 * SECOND).await;
+    let start = Instant::now();
+    succeeds(&service).await;
+    assert!(start.elapsed() < 500 * MS, "{:?}", start.elapsed());
 }
 
 /// The queue fills once in ten minutes, because the refunds then pause.
@@ -184,7 +203,7 @@ async fn refunds_that_fill_a_queue_pause_for_ten_minutes() {
 async fn refunds_cost_a_nearly_full_service_few_calls() {
     let percent = async |config: RetryConfig| {
         let retry = RetryLayer::http("test", config).unwrap();
-        let client = Client::new(retry.rng(Rng::seeded(2)).layer(flaky_queue()));
+        let client = Client::new(retry.rng(Rng::seeded(2)).layer(flaky_queue(500 * MS)));
         percent_of_successes(&client, 13 * MS, 600 * SECOND).await
     };
     let with_refunds = percent(RetryConfig::default()).await;
