@@ -101,6 +101,10 @@ async fn forwarded_request_counts_only_without_a_body() {
         (http::Request::post("/"), State::Open),
         (forwarded("GET"), State::Open),
         (forwarded("GET").header("content-length", 5), State::Closed),
+        (
+            forwarded("GET").header("transfer-encoding", "chunked"),
+            State::Closed,
+        ),
         (forwarded("POST"), State::Closed),
     ] {
         let request = request.body(()).unwrap();
@@ -111,11 +115,13 @@ async fn forwarded_request_counts_only_without_a_body() {
 
 #[tokio::test(start_paused = true)]
 async fn recorded_body_counts_only_in_grpc() {
-    for (kind, state) in [
-        ("image/png", State::Closed),
-        ("application/grpc", State::Open),
+    for (method, kind, state) in [
+        ("POST", "image/png", State::Closed),
+        ("GET", "image/png", State::Closed),
+        ("POST", "application/grpc", State::Open),
     ] {
-        let request = http::Request::post("/").header("content-type", kind);
+        let request = http::Request::builder().method(method);
+        let request = request.header("content-type", kind);
         let request = ReplayBody::record(request.body("data".to_owned()).unwrap(), 1024);
         assert_eq!(state_after(request).await, state, "{kind}");
     }
