@@ -18,33 +18,46 @@ use super::pool::State;
 /// The shortest time between two warnings about an unavailable tier.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The time between two writes that test a tier. It is the length of a first ejection.
-const TEST_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest time between two writes that test a tier. It is the length of a first ejection.
+const TEST_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// Decides whether a tier without a serving endpoint gets a held write.
+/// Decides whether a tier without a serving endpoint gets a held write. A success resets it.
 #[derive(Debug, Default)]
 pub(super) struct WriteTests {
+    /// The start of the first call that has failed.
+    failing_since: Option<Instant>,
     /// The time of the last failure or test.
     last: Option<Instant>,
-    /// True if the last failure may be the fault of its request, as a 500 may.
-    may_be_request_fault: bool,
+    last_failure: Option<AttemptOutcome>,
+    count: u32,
 }
 
 impl WriteTests {
-    pub(super) const fn record_failure(&mut self, outcome: AttemptOutcome, now: Instant) {
-        self.last = Some(now);
-        self.may_be_request_fault = matches!(outcome, AttemptOutcome::Failure(_));
+    pub(super) fn record_failure(&mut self, outcome: AttemptOutcome, began: Instant, now: Instant) {
+        self.failing_since.get_or_insert(began);
+        self.last_failure = Some(outcome);
+        // After a hang, old calls time out for a long time. They must not postpone the tests.
+        if self.last <= Some(began) {
+            self.last = Some(now);
+        }
     }
 
-    /// Returns true if a test is due, and records it. Each call in flight adds one interval, so
-    /// that the tests of a hung tier do not fill a bulkhead.
+    /// Returns true if a test is due, and records it.
+    ///
+    /// The interval is as long as the fault has lasted so far, so that a brief fault costs few
+    /// writes. Each test in flight adds one interval, so that a hung tier does not fill a bulkhead.
     fn begin(&mut self, in_flight: u32, now: Instant) -> bool {
-        let interval = TEST_INTERVAL.saturating_mul(in_flight.saturating_add(1));
-        let is_due = self
-            .last
-            .is_none_or(|last| now.saturating_duration_since(last) >= interval);
+        let is_due = self.last.is_none_or(|last| {
+            let fault = self
+                .failing_since
+                .map(|since| last.saturating_duration_since(since));
+            let interval = fault.unwrap_or(Duration::MAX).min(TEST_INTERVAL_MAX);
+            let intervals = self.count.min(in_flight).saturating_add(1);
+            now.saturating_duration_since(last) >= interval.saturating_mul(intervals)
+        });
         if is_due {
             self.last = Some(now);
+            self.count = self.count.saturating_add(1);
         }
         is_due
     }
@@ -61,11 +74,18 @@ impl Policy {
         let number = request.tier?;
         let tier = self.tiers.get_mut(usize::from(number))?;
         // A few bad requests can eject an endpoint. Only a longer streak shows that it is down.
-        let may_be_healthy = tier.write_tests.may_be_request_fault
+        let last_failure = tier.write_tests.last_failure;
+        let may_be_healthy = matches!(last_failure, Some(AttemptOutcome::Failure(_)))
             && tier.consecutive_failures > 0
             && !tier.is_down(self.config.eject_after);
-        let admits_write =
-            request.insists || may_be_healthy || tier.write_tests.begin(tier.in_flight, now);
+        // Only its retry can settle a write that may have run.
+        let has_tried = |it: &Member| it.listing.tier == number && request.tried.contains(it.id);
+        let may_have_run = !matches!(last_failure, Some(AttemptOutcome::NotRun(_)))
+            && self.members.iter().any(has_tried);
+        let admits_write = request.insists
+            || may_be_healthy
+            || may_have_run
+            || tier.write_tests.begin(tier.in_flight, now);
         // A check can be wrong, so one write tests an endpoint that no call has failed at.
         let is_untested = |it: &Member| it.consecutive_failures == 0 && it.in_flight == 0;
         let is_open = |it: &Member| admits_write || !it.is_ejected() || is_untested(it);

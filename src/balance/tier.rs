@@ -149,6 +149,7 @@ impl Tier {
         }
         self.add_sample(0.0);
         self.consecutive_failures = 0;
+        self.write_tests = WriteTests::default();
     }
 
     /// Records a failure. If nothing has succeeded since a hung call began, the calls in flight

@@ -12,7 +12,8 @@ thread_local! {
 /// The reason for a drop. Each duration is the time for which the call has run.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum DropCause {
-    /// Another attempt of the call was faster. The caller has not given up.
+    /// Another attempt of the call was faster, or a rejection has replaced an unsent attempt. The
+    /// caller has not given up.
     Superseded,
     /// The limit of a timeout layer.
     Timeout(Duration),

@@ -6,7 +6,7 @@
 use std::task::Poll;
 
 use crate::context::TriedEndpoints;
-use crate::error::{Executed, Kind, StackError};
+use crate::error::{Executed, Kind, Rejection, StackError};
 use crate::guess::type_names::is_http_request;
 use crate::telemetry::Metered as _;
 
@@ -38,4 +38,9 @@ pub(super) fn poll_unless_blocked<Req, S, T, E: StackError>(
     // An earlier call may have sent the key, so the caller must not pay elsewhere.
     let rejection = layer.calls().rejection(Kind::NotReady, Executed::Unknown);
     Poll::Ready(Err(rejection.message(&MESSAGE).into()))
+}
+
+/// Returns true if `error` may come from [`poll_unless_blocked`].
+pub(super) fn may_be_blocked(error: &impl StackError) -> bool {
+    error.rejection().map(Rejection::kind) == Some(Kind::NotReady)
 }

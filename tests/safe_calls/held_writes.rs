@@ -3,12 +3,15 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
 use futures::future::join_all;
 use http::Request;
 use mainstay::balance::{Balance, BalanceConfig, BalanceLayer, Endpoint};
+use mainstay::breaker::{BreakerConfig, Cancelled};
 use mainstay::fallback::{self, FallbackConfig};
 use mainstay::replay::ByClone;
+use mainstay::retry::RetryConfig;
 use mainstay::stack::{FunctionStack, Preset, Registry, Stack};
 use mainstay::{Executed, Kind};
 use test_support::{Events, MS, SECOND, rejection};
@@ -152,6 +155,82 @@ async fn tests_of_a_hung_tier_hold_few_permits() {
     }
     for id in 0..10 {
         assert_eq!(status_of(&client, Call::read(id).http()).await, Some(200));
+    }
+}
+
+/// Sends a write after each `gap`, and ends the fault after `fault`. Returns the time from then
+/// until the start of the last write that fails.
+async fn recovery(regions: &Regions, client: &Client, gap: Duration, fault: Duration) -> Duration {
+    let (recovered, mut writes) = (Instant::now() + fault, Vec::new());
+    for id in (0..).take_while(|_| Instant::now() < recovered + fault) {
+        regions.is_down.store(Instant::now() < recovered, Relaxed);
+        let call = tokio::spawn(client.clone().oneshot(write(id)));
+        writes.push((Instant::now(), call));
+        sleep(gap).await;
+    }
+    let mut last_failure = recovered;
+    for (start, call) in writes {
+        if !call.await.unwrap().is_ok_and(|it| it.status() == 200) {
+            last_failure = last_failure.max(start);
+        }
+    }
+    last_failure - recovered
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_recover_from_a_brief_fault_within_its_length() {
+    for fault in [Refuses, Responds(503)] {
+        for length in [50 * MS, 200 * MS, 700 * MS] {
+            let regions = Regions::new(fault);
+            let client = client(http_stack(), regions.balancer(BalanceConfig::default()));
+            let time = recovery(&regions, &client, 5 * MS, length).await;
+            assert!(time < length - 10 * MS, "{fault:?}, {length:?}: {time:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_timeouts_of_a_hang_do_not_delay_the_recovery() {
+    let regions = Regions::new(Hangs);
+    let stack = http_stack().timeout(30 * SECOND);
+    let client = client(stack, regions.balancer(BalanceConfig::default()));
+    let time = recovery(&regions, &client, 100 * MS, 35 * SECOND).await;
+    assert!(time < 4 * SECOND, "{time:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_that_may_have_run_gets_its_retry_in_an_ejected_tier() {
+    let step = |_, earlier| {
+        (
+            10 * MS,
+            if earlier == 0 {
+                Responds(503)
+            } else {
+                Succeeds
+            },
+        )
+    };
+    let mut regions = Regions::new(Refuses);
+    regions.first = Backend::from_fn(step);
+    let retry = RetryConfig::default().base_delay(MS);
+    let client = client(
+        http_stack().retry(retry),
+        regions.balancer(BalanceConfig::default()),
+    );
+    let statuses = join_all((0..15).map(|id| status_of(&client, write(id)))).await;
+    assert_eq!(statuses, [Some(200); 15]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn breaker_does_not_count_a_rejected_write_as_cancelled() {
+    let regions = Regions::new(Refuses);
+    let breaker = BreakerConfig::textbook(30 * SECOND).cancelled(Cancelled::Failure);
+    let stack = http_stack().breaker(breaker);
+    let client = client(stack, regions.balancer(BalanceConfig::default()));
+    regions.fail(&client).await;
+    for id in 0..100 {
+        let rejection = rejection(client.clone().oneshot(write(id)).await);
+        assert_eq!(rejection.kind(), Kind::NotReady, "{id}");
     }
 }
 
