@@ -192,10 +192,15 @@ async fn refunds_leave_no_standing_queue_for_other_callers() {
     let service = flaky_queue(30 * SECOND);
     let retry = RetryLayer::http("test", 3).unwrap().rng(Rng::seeded(2));
     let client = Client::new(retry.layer(service.clone()));
-    percent_of_successes(&client, 13 * MS, 60 * SECOND).await;
-    let start = Instant::now();
-    succeeds(&service).await;
-    assert!(start.elapsed() < 500 * MS, "{:?}", start.elapsed());
+    let other_caller = async {
+        sleep(50 * SECOND).await;
+        let start = Instant::now();
+        succeeds(&service).await;
+        start.elapsed()
+    };
+    let load = percent_of_successes(&client, 13 * MS, 60 * SECOND);
+    let (_, waited) = tokio::join!(load, other_caller);
+    assert!(waited < 500 * MS, "{waited:?}");
 }
 
 /// The queue fills once in ten minutes, because the refunds then pause.
