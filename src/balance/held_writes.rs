@@ -44,14 +44,15 @@ impl WriteTests {
 
     /// Returns true if a test is due, and records it.
     ///
-    /// The interval is as long as the fault has lasted so far, so that a brief fault costs few
-    /// writes. Each test in flight adds one interval, so that a hung tier does not fill a bulkhead.
+    /// The interval is twice the fault's length so far, so that a brief fault costs few writes.
+    /// Each test in flight adds one interval, so that a hung tier does not fill a bulkhead.
     fn begin(&mut self, in_flight: u32, now: Instant) -> bool {
         let is_due = self.last.is_none_or(|last| {
             let fault = self
                 .failing_since
                 .map(|since| last.saturating_duration_since(since));
-            let interval = fault.unwrap_or(Duration::MAX).min(TEST_INTERVAL_MAX);
+            let interval = fault.unwrap_or(Duration::MAX).saturating_mul(2);
+            let interval = interval.min(TEST_INTERVAL_MAX);
             let intervals = self.count.min(in_flight).saturating_add(1);
             now.saturating_duration_since(last) >= interval.saturating_mul(intervals)
         });
@@ -73,11 +74,12 @@ impl Policy {
     ) -> Option<usize> {
         let number = request.tier?;
         let tier = self.tiers.get_mut(usize::from(number))?;
-        // A few bad requests can eject an endpoint. Only a longer streak shows that it is down.
         let last_failure = tier.write_tests.last_failure;
+        // A few bad requests can eject an endpoint. Only a longer streak shows that it is down.
+        // The calls in flight may complete that streak, and slow failures would fill a bulkhead.
         let may_be_healthy = matches!(last_failure, Some(AttemptOutcome::Failure(_)))
             && tier.consecutive_failures > 0
-            && !tier.is_down(self.config.eject_after);
+            && !tier.may_go_down(self.config.eject_after);
         // Only its retry can settle a write that may have run.
         let has_tried = |it: &Member| it.listing.tier == number && request.tried.contains(it.id);
         let may_have_run = !matches!(last_failure, Some(AttemptOutcome::NotRun(_)))

@@ -90,6 +90,11 @@ impl Tier {
         self.consecutive_failures >= eject_after.saturating_mul(2)
     }
 
+    /// Returns true if the tier will be down if all its calls in flight fail.
+    pub(super) const fn may_go_down(&self, eject_after: u32) -> bool {
+        self.consecutive_failures.saturating_add(self.in_flight) >= eject_after.saturating_mul(2)
+    }
+
     /// Returns true if one more ejection leaves at least half of the endpoints.
     pub(super) const fn can_spare_one(&self) -> bool {
         self.ejected < self.size / 2
