@@ -62,9 +62,8 @@ def page_faults(page: Path, packages: list[dict]) -> list[str]:
         # A lock file does not list features.
         if not any(set(features) <= set(it.get("features", features)) for it in tested):
             faults.append(f"{page} names {name} {number} with the features {features}, which Cargo.lock does not have")
-    rust = tomllib.loads(page.with_name("Cargo.toml").read_text(encoding="utf-8"))["package"]["rust-version"]
-    if rust not in text:
-        faults.append(f"{page} does not state its minimum Rust, {rust}")
+    if ours not in text:
+        faults.append(f"{page} does not state its minimum Rust, {ours}")
     return faults
 
 
@@ -76,6 +75,9 @@ with open(sys.argv[2]) as file:
 packages = {package["id"]: package for package in metadata["packages"]}
 ours = packages[metadata["resolve"]["root"]]["rust_version"]
 faults = []
+# No step uses an older compiler, so only this version is tested.
+if not Path(".ci/rust-version").read_text(encoding="utf-8").startswith(f"{ours}."):
+    faults.append(f".ci/rust-version must name a release of our minimum Rust, {ours}")
 for package in (packages[id] for id in sorted(linked(metadata))):
     needs = package["rust_version"] or "1.0"
     if version(needs) > version(ours):

@@ -157,32 +157,6 @@ step_clippy() {
     CARGO_INCREMENTAL=0 cargo clippy "${whole[@]}" --all-targets -- -D warnings
 }
 
-step_msrv() {
-    check_minimums main
-}
-
-step_msrv-others() {
-    need_protoc
-    check_minimums others
-}
-
-# check_minimums <main or others>: runs the builds that msrv.py prints, also after one has failed. Each compiler has its
-# own target folder, so no other step waits for cargo's lock.
-check_minimums() {
-    local version flags failed=()
-    python3 .ci/msrv.py "$1" >"$scratch/msrv-$1.txt"
-    while read -r -u 3 version flags; do
-        echo "--- Rust $version: cargo check $flags"
-        # shellcheck disable=SC2086 # $flags has several words
-        (use_rust "$version" && CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$target/msrv/$version \
-            cargo check --quiet --locked --keep-going $flags) || failed+=("Rust $version: cargo check $flags")
-    done 3<"$scratch/msrv-$1.txt"
-    [ "${#failed[@]}" -eq 0 ] || {
-        printf 'failed with %s\n' "${failed[@]}"
-        return 1
-    }
-}
-
 # Builds the tests of the step `test`. It is a separate step, so that it can run at a low priority.
 step_compile() {
     cargo test --locked --no-run
@@ -250,8 +224,7 @@ step_deployments() {
 # The public suite for HTTP caches, through a proxy with our cache. All of it listens on 127.0.0.1.
 step_cache-suite() {
     local suite=$target/cache-suite
-    need node nodejs
-    need npm npm
+    need_node
     step_build
     mkdir -p "$suite"
     npm install --prefix "$suite" --ignore-scripts --no-audit --no-fund --loglevel error http-cache-tests@0.4.5

@@ -73,40 +73,12 @@ part() {
     cargo "$1" --version >/dev/null 2>&1 || rustup component add "${2:-$1}"
 }
 
-# use_rust <version>: makes the shell use this compiler, from rustup or else from conda-forge. The default toolchain of
-# rustup does not change.
-use_rust() {
-    local programs
-    programs=$(rust_from_rustup "$1" || rust_from_conda "$1") || {
-        echo "this step needs Rust $1, and got it neither from rustup nor from conda-forge with micromamba"
+# Debian's Node.js is too old, so this installs nothing.
+need_node() {
+    node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' || {
+        echo 'this step needs Node.js 26 or newer, with npm'
         return 1
     }
-    export PATH=$programs:$PATH RUSTC=$programs/rustc
-    "$RUSTC" --version | grep "^rustc $1[. ]" || {
-        echo "$RUSTC is not Rust $1"
-        return 1
-    }
-}
-
-# These two print the folder of cargo and rustc. They download a compiler only once.
-rust_from_rustup() {
-    local rustc
-    command -v rustup >/dev/null || return
-    RUSTUP_AUTO_INSTALL=0 rustup which --toolchain "$1" rustc >/dev/null 2>&1 ||
-        rustup toolchain install "$1" --profile minimal --no-self-update >&2 || return
-    rustc=$(rustup which --toolchain "$1" rustc) && dirname "$rustc"
-}
-
-rust_from_conda() {
-    local prefix
-    prefix=$(realpath --canonicalize-missing "$target/msrv/rust-$1")
-    if [ ! -e "$prefix/installed" ]; then
-        command -v micromamba >/dev/null || return
-        rm -rf "$prefix"
-        micromamba create --quiet --yes --prefix "$prefix" --channel conda-forge "rust=$1" >&2 || return
-        touch "$prefix/installed"
-    fi
-    echo "$prefix/bin"
 }
 
 # The build script of etcd-client needs protoc and its standard imports.

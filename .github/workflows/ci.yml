@@ -106,18 +106,6 @@ jobs:
       - run: .ci/run examples
       - run: .ci/run interop
 
-  msrv:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 20
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - uses: ./.github/actions/setup
-        with:
-          cache: msrv
-      - run: .ci/run msrv
-
   deny:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
@@ -135,7 +123,7 @@ jobs:
   # The one check that a branch has to wait for, whatever jobs there are.
   required:
     if: always()
-    needs: [lint, test, other-systems, latest-stable, stores, examples, msrv, deny]
+    needs: [lint, test, other-systems, latest-stable, stores, examples, deny]
     runs-on: ubuntu-24.04
     steps:
       - name: Every job succeeded

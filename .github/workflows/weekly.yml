@@ -36,7 +36,6 @@ jobs:
           - last-release
           - linearizability
           - middleware
-          - msrv-others
           - mutants
           - newest-dependencies
           - packages
@@ -69,6 +68,10 @@ jobs:
           save: "false"
       - if: matrix.step == 'kubernetes' || matrix.step == 'postgres-versions'
         uses: mamba-org/setup-micromamba@v2
+      - if: matrix.step == 'cache-suite'
+        uses: actions/setup-node@v4
+        with:
+          node-version: 26
       # Chromium's sandbox needs user namespaces, which this image forbids (actions/runner-images#12096).
       - if: matrix.step == 'status-page'
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0

@@ -31,12 +31,6 @@ const LIMITS_OF_RUSTC: [&str; 2] = [
     "spawned_oneshot",
 ];
 
-/// The starts of the comments that stand in the bounds of an `impl`. Older compilers do not quote
-/// that `impl`, so their users do not get these hints.
-const COMMENTS_IN_IMPLS: [&str; 2] = ["// an HTTP client's stack", "// a fetch runs"];
-/// Rust 1.94 quotes the `impl`, and Rust 1.88 does not.
-const QUOTES_IMPLS_SINCE: u32 = 94;
-
 /// Returns the files of `tests/compile_fail/programs` with an extension.
 fn files(extension: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir("tests/compile_fail/programs").unwrap();
@@ -46,15 +40,11 @@ fn files(extension: &str) -> Vec<PathBuf> {
 }
 
 /// Returns the functions that compile although they must fail, and the hints that are missing.
-fn missing_hints(program: &Path, errors: &[CompileError], minor_version: u32) -> Vec<String> {
+fn missing_hints(program: &Path, errors: &[CompileError]) -> Vec<String> {
     let recorded = fs::read_to_string(program.with_extension("hints")).unwrap_or_default();
     if recorded.is_empty() {
         return vec![format!("{} has no recorded errors", program.display())];
     }
-    let is_too_new = |hint: &str| {
-        let is_in_impl = COMMENTS_IN_IMPLS.iter().any(|it| hint.starts_with(it));
-        is_in_impl && minor_version < QUOTES_IMPLS_SINCE
-    };
     let shown = by_function(errors);
     let mut faults = Vec::new();
     for (function, hints) in hints::parse(&recorded) {
@@ -65,7 +55,7 @@ fn missing_hints(program: &Path, errors: &[CompileError], minor_version: u32) ->
             }
             continue;
         };
-        let is_missing = |hint: &&str| !hints::is_shown(hint, text) && !is_too_new(hint);
+        let is_missing = |hint: &&str| !hints::is_shown(hint, text);
         let missing: Vec<_> = hints.into_iter().filter(is_missing).collect();
         if !missing.is_empty() {
             let missing = missing.join("\n");
@@ -106,7 +96,7 @@ fn generate(program: &Path, errors: &[CompileError], ours: &hints::Ours) -> [(Pa
 fn incorrect_stack_has_helpful_compiler_error() {
     let overwrites = env::var_os("MAINSTAY_OVERWRITE").is_some();
     let ours = (overwrites || test_support::is_exact()).then(hints::Ours::read);
-    let (libraries, minor_version) = (Libraries::build(), rustc::minor_version());
+    let libraries = Libraries::build();
     let programs = files("rs");
     assert!(!programs.is_empty());
     let mut faults = Vec::new();
@@ -123,7 +113,7 @@ fn incorrect_stack_has_helpful_compiler_error() {
                 faults.push(format!("{} is now:\n{text}", path.display()));
             }
         }
-        faults.extend(missing_hints(&program, &errors, minor_version));
+        faults.extend(missing_hints(&program, &errors));
     }
     assert!(
         faults.is_empty(),

@@ -90,13 +90,6 @@ impl Libraries {
     }
 }
 
-/// Returns 85 for Rust 1.85.
-pub(crate) fn minor_version() -> u32 {
-    let output = rustc().arg("--version").output().unwrap();
-    let version = String::from_utf8(output.stdout).unwrap();
-    version.split('.').nth(1).unwrap().parse().unwrap()
-}
-
 fn rustc() -> Command {
     Command::new(env::var_os("RUSTC").unwrap_or("rustc".into()))
 }

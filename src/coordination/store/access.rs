@@ -97,7 +97,7 @@ mod platform {
     use std::fs::{File, Metadata};
     use std::io;
 
-    // `File::lock` of the standard library needs a newer Rust than our minimum version.
+    // A lock is safe only with `is_same`, which this platform lacks.
     pub(super) fn lock(_file: &File) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
