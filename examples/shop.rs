@@ -53,7 +53,7 @@ fn catalog_stack() -> Result<Box<dyn HttpStack>, ConfigError> {
     let last_good = CacheConfig::default()
         .ttl(Duration::from_millis(50)) // this short only so that the example ends soon
         .early_refresh(false)
-        .stale_if_error(Duration::from_secs(3600))
+        .stale_if_error(Duration::from_hours(1))
         // If the catalog hangs, the old response is served after this time.
         .soft_timeout(Duration::from_millis(100));
     // `send_with` needs a scope. The shop has one client, and all customers get the same catalog.

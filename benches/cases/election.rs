@@ -26,7 +26,7 @@ impl LeaseStore for AlwaysGrants {
     const SAFETY: Safety = Safety::Advisory;
 
     fn timing(&self) -> Timing {
-        let hour = std::time::Duration::from_secs(3600);
+        let hour = std::time::Duration::from_hours(1);
         Timing::new(TimingConfig::default().ttl(hour)).expect("an hour is in the range")
     }
 

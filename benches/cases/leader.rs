@@ -46,7 +46,7 @@ pub(crate) fn mainstay_fencing(inner: impl Inner) -> impl Case {
 }
 
 fn seat() -> ManualSeat {
-    let hour = TimingConfig::default().ttl(Duration::from_secs(3600));
+    let hour = TimingConfig::default().ttl(Duration::from_hours(1));
     ManualSeat::new(Timing::new(hour).expect("in range"), TokioClock::new())
 }
 

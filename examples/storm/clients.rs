@@ -105,10 +105,10 @@ impl Caller {
 
 async fn naive(transport: &Transport, uri: &str) -> bool {
     for _ in 0..ATTEMPTS {
-        if let Ok(Ok(response)) = timeout(ATTEMPT, transport.request(get(uri))).await {
-            if has_succeeded(response).await {
-                return true;
-            }
+        if let Ok(Ok(response)) = timeout(ATTEMPT, transport.request(get(uri))).await
+            && has_succeeded(response).await
+        {
+            return true;
         }
     }
     false

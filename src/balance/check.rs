@@ -98,7 +98,7 @@ impl<S> ActiveCheck<S> {
 
     fn validate(&self) -> Result<(), ConfigError> {
         for (field, value) in [("interval", self.interval), ("timeout", self.timeout)] {
-            if !(Duration::from_millis(10)..=Duration::from_secs(3600)).contains(&value) {
+            if !(Duration::from_millis(10)..=Duration::from_hours(1)).contains(&value) {
                 return Err(ConfigError::duration(field, value, "from 10ms to 1h"));
             }
         }

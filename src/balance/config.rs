@@ -10,7 +10,7 @@ use crate::value::normalize_name;
 use super::member::Listing;
 
 const MAX_WEIGHT: u32 = 1_000_000;
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Settings of a [`Balance`](super::Balance), or of its form as a layer.
 #[derive(Clone, Debug, PartialEq, Eq)]

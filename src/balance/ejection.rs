@@ -173,8 +173,11 @@ impl Policy {
                 }
                 // A requested wait (`Retry-After`) that may apply to one caller does not extend an
                 // ejection.
-                let wait = Some(outcome.wait()).filter(|_| !effects.may_be_caller_fault);
-                let wait = wait.unwrap_or_default();
+                let wait = if effects.may_be_caller_fault {
+                    Duration::ZERO
+                } else {
+                    outcome.wait()
+                };
                 self.has_new_failure |= !was_ejected && !ticket.is_test;
                 self.fail(index, wait, effects.signal, ticket.began, now);
             }
@@ -207,7 +210,7 @@ impl Policy {
         member.record_delay(is_late, ticket.began);
         let was_ejected = member.is_ejected();
         let was_down = tier.is_down(eject_after);
-        let latency = Some(ticket.elapsed(now)).filter(|_| outcome == AttemptOutcome::Success);
+        let latency = (outcome == AttemptOutcome::Success).then(|| ticket.elapsed(now));
         tier.record_success(latency, now);
         member.record_success(ticket, now);
         let refutes_checks = member.check_state.record_success(ticket.began);

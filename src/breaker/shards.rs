@@ -176,7 +176,7 @@ impl Shards {
         let count = &self.consecutive_failures;
         if failed {
             let next = |count: u32| Some(count.saturating_add(1).min(CONSECUTIVE_FAILURES_MAX));
-            let _ = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+            let _ = count.try_update(Ordering::Relaxed, Ordering::Relaxed, next);
         } else if count.load(Ordering::Relaxed) != 0 {
             // Healthy calls only read, so threads do not contend for the cache line.
             count.store(0, Ordering::Relaxed);
@@ -192,7 +192,7 @@ impl Shards {
         }
         let kept = newest.is_some_and(|sample| sample.failed);
         let count = &self.consecutive_failures;
-        let _ = count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| {
+        let _ = count.try_update(Ordering::Relaxed, Ordering::Relaxed, |count| {
             Some(count.min(kept.into()))
         });
     }

@@ -50,7 +50,7 @@ impl TokenBucket {
     /// not written.
     fn update(&self, next: impl FnMut(u64) -> Option<u64>) -> bool {
         self.left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, next)
             .is_ok()
     }
 }

@@ -107,7 +107,7 @@ impl InFlightCounts {
                 .then(|| word.saturating_add(ONE_EXTRA_ATTEMPT))
         };
         self.0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, next)
             .is_ok()
     }
 

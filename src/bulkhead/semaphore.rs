@@ -272,7 +272,7 @@ impl FastPath {
         // Ordering: Acquire on success pairs with the Release in `leave`, so that the call sees the
         // writes of the call whose permit it takes over. On failure, only the word itself is read.
         self.0
-            .fetch_update(Ordering::Acquire, Ordering::Relaxed, |word| {
+            .try_update(Ordering::Acquire, Ordering::Relaxed, |word| {
                 let free = in_flight(word) < limit(word);
                 free.then(|| word.saturating_add(1))
             })
@@ -300,7 +300,7 @@ impl FastPath {
         // Ordering: as in `enter`.
         let before = self
             .0
-            .fetch_update(Ordering::Acquire, Ordering::Relaxed, |word| {
+            .try_update(Ordering::Acquire, Ordering::Relaxed, |word| {
                 Some(if in_flight(word) < limit(word) {
                     word.saturating_add(1)
                 } else {
@@ -327,7 +327,7 @@ impl FastPath {
         // Ordering: Relaxed suffices; no other memory depends on the limit.
         let _ = self
             .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |word| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |word| {
                 Some(with_limit(word, limit.into()))
             });
     }

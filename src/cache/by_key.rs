@@ -91,6 +91,7 @@ where
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl<Req: 'static, K, V> Rules<Req, V> for ByKey<Req, K, V>
 where
     K: Hash + Eq + Clone + Send + Sync + 'static,

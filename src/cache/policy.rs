@@ -76,8 +76,12 @@ impl Life {
     }
 
     fn age_max(&self, window: Duration, config: &CacheConfig) -> Duration {
-        let window = Some(window).filter(|_| self.allows_stale);
-        (self.lifetime(config)).saturating_add(window.unwrap_or_default())
+        let window = if self.allows_stale {
+            window
+        } else {
+            Duration::ZERO
+        };
+        self.lifetime(config).saturating_add(window)
     }
 
     /// Returns true if the result is fresh, or stale for less than `window`.

@@ -61,7 +61,7 @@ impl MembersConfig {
                 "odd, or allowed to be even: of 2, either one that fails stops the election";
             return Err(ConfigError::new("acceptors", count, allowed));
         }
-        if count % 2 == 0 && !self.allow_even {
+        if count.is_multiple_of(2) && !self.allow_even {
             let allowed =
                 "odd, or allowed to be even: it tolerates no more failures than one fewer";
             return Err(ConfigError::new("acceptors", count, allowed));

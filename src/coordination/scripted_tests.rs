@@ -230,7 +230,7 @@ fn two_terms_after_forgotten_promises(nodes: [u32; 2]) {
     world.exchange(high, accept, &[X]);
     assert_eq!(world.holders(), [high]);
     world.advance(world.timing.quarantine().saturating_sub(TTL / 2));
-    assert!(world.holders().is_empty());
+    assert_eq!(world.holders(), [] as [usize; 0]);
     let low_accept = world.exchange(low, low_prepare, &[Z]).unwrap();
     world.exchange(low, low_accept, &[Z, Y]);
 }

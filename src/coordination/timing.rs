@@ -70,7 +70,7 @@ impl TimingConfig {
         if tick.is_zero() {
             return Err(ConfigError::duration("tick", tick, "above zero"));
         }
-        if ttl < tick.saturating_mul(10) || ttl > Duration::from_secs(86_400) {
+        if ttl < tick.saturating_mul(10) || ttl > Duration::from_hours(24) {
             let error = ConfigError::duration("ttl", ttl, "10 ticks to one day");
             return Err(error.given("tick", tick));
         }
@@ -171,7 +171,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
     const NS: Duration = Duration::from_nanos(1);
-    const DAY: Duration = Duration::from_secs(86_400);
+    const DAY: Duration = Duration::from_hours(24);
 
     fn error_text(config: TimingConfig) -> String {
         Timing::new(config).unwrap_err().to_string()

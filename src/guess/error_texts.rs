@@ -36,7 +36,7 @@ pub(crate) fn client_error(error: &hyper_util::client::legacy::Error) -> ClientE
             _ => ClientError::Other,
         };
     }
-    let cause = error.source().map(ToString::to_string).unwrap_or_default();
+    let cause = error.source().map_or_default(ToString::to_string);
     if INVALID_URL.iter().any(|prefix| cause.starts_with(prefix)) {
         ClientError::InvalidRequest
     } else if LOST_CONNECTION.contains(&cause.as_str()) {

@@ -41,7 +41,7 @@ impl Default for QuotaConfig {
             clients: 1,
             max_wait: Defaulted::unset(Duration::from_secs(30)),
             queue: 1000,
-            max_report_age: Defaulted::unset(Duration::from_secs(15 * 60)),
+            max_report_age: Defaulted::unset(Duration::from_mins(15)),
             enabled: true,
         }
     }

@@ -14,7 +14,7 @@ use super::policy::{Limits, Usage};
 use super::table::Table;
 
 /// A warning is logged again only after its cause has been absent for this long.
-const WARNING_RESET: Duration = Duration::from_secs(10 * 60);
+const WARNING_RESET: Duration = Duration::from_mins(10);
 
 /// The buckets of all keys of a layer.
 #[derive(Debug)]

@@ -118,7 +118,7 @@ fn wait_after_a_change_is_bounded_by_the_new_limit() {
 
 #[test]
 fn largest_numbers_do_not_overflow() {
-    let most = Rate::new(1, Duration::from_secs(10 * 365 * 24 * 3600));
+    let most = Rate::new(1, Duration::from_hours(10 * 365 * 24));
     let limits = limits_with_wait([most], Duration::MAX);
     let mut key = Arrivals::default();
     let late = u64::MAX / 2;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use crate::error::ConfigError;
 
-const PERIOD_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const PERIOD_MAX: Duration = Duration::from_hours(365 * 24);
 /// Long enough for nearly every healthy run. A run that hangs still ends without an operator.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+const DEFAULT_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// The periods of a [`PeriodicJob`](super::PeriodicJob), and the time limit of a run.
 ///
@@ -16,7 +16,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 /// use mainstay::schedule::Schedule;
 /// use std::time::Duration;
 ///
-/// const HOUR: Duration = Duration::from_secs(60 * 60);
+/// const HOUR: Duration = Duration::from_hours(1);
 ///
 /// let hourly = Schedule::every(HOUR); // at 00:00, 01:00 and so on
 /// let nightly = Schedule::every(24 * HOUR).offset(2 * HOUR); // at 02:00 UTC

@@ -26,7 +26,7 @@ const CLOCK_POLL: Duration = Duration::from_secs(10);
 /// A run is much larger than a call, so its retries are further apart.
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
 /// A nightly job then starts within minutes of its dependency's recovery.
-const PAUSE_MAX: Duration = Duration::from_secs(5 * 60);
+const PAUSE_MAX: Duration = Duration::from_mins(5);
 
 /// The task of a leader that completes a job once in each period.
 ///

@@ -26,7 +26,7 @@
 //! # async fn main() -> Result<(), tower::BoxError> {
 //! let app = Arc::new(App::default());
 //! # let seen = Arc::clone(&app);
-//! let hour = Duration::from_secs(3600);
+//! let hour = Duration::from_hours(1);
 //! let election = LeaderElection::in_process("report")?;
 //! let report = PeriodicJob::new("report", Schedule::every(hour), MemoryStore::default())?;
 //! # let started = tokio::time::Instant::now();

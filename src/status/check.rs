@@ -116,7 +116,7 @@ impl Check {
 }
 
 fn validate_duration(field: &'static str, value: Duration) -> Result<Duration, ConfigError> {
-    let range = Duration::from_millis(1)..=Duration::from_secs(24 * 3600);
+    let range = Duration::from_millis(1)..=Duration::from_hours(24);
     let error = || ConfigError::duration(field, value, "from 1 ms to 1 day");
     range.contains(&value).then_some(value).ok_or_else(error)
 }

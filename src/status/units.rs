@@ -54,7 +54,7 @@ pub(super) struct Since(Date, pub(super) Age);
 impl Display for Since {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self(date, age) = self;
-        if age.0 < Duration::from_secs(12 * 3600) {
+        if age.0 < Duration::from_hours(12) {
             write!(f, "for {age} (since {date:#})")
         } else {
             write!(f, "for {age} (since {date})")

@@ -33,7 +33,7 @@ impl Epoch {
         let next = |number: u32| (number & 1 == 1).then(|| number.wrapping_add(1));
         _ = self
             .0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 
     pub(crate) fn has_advanced(&self, observed: NonZeroU32) -> bool {

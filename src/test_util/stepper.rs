@@ -10,7 +10,7 @@ use super::CountingWaker;
 const SELF_WAKES_MAX: u32 = 64;
 /// Longer than any timer of a test. The paused clock advances to this time if no other timer is
 /// left.
-const HANG_TIMEOUT: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+const HANG_TIMEOUT: Duration = Duration::from_hours(100 * 365 * 24);
 
 /// Polls a future one step at a time, and checks two rules for pending futures:
 ///

@@ -83,7 +83,7 @@ impl ThrottleConfig {
         if self.padding == 0 {
             return Err(ConfigError::new("padding", 0, "at least 1"));
         }
-        if !(Duration::from_secs(1)..=Duration::from_secs(3600)).contains(&self.window) {
+        if !(Duration::from_secs(1)..=Duration::from_hours(1)).contains(&self.window) {
             return Err(ConfigError::duration(
                 "window",
                 self.window,

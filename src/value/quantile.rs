@@ -42,7 +42,7 @@ impl Quantiles {
     /// Starts a new window, and forgets the previous one.
     pub(crate) fn rotate(&mut self) {
         self.previous = mem::take(&mut self.current);
-        for [current, previous] in self.buckets.iter_mut() {
+        for [current, previous] in &mut self.buckets {
             *previous = mem::take(current);
         }
     }

@@ -29,7 +29,7 @@ pub struct Rate {
 
 /// The longest time that a used-up limit may take to refill. It keeps sums of instants from
 /// overflowing.
-const LONGEST_REFILL: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+const LONGEST_REFILL: Duration = Duration::from_hours(10 * 365 * 24);
 
 impl Rate {
     /// Allows `count` units in `period`. Range: at least 1, and a period above zero.
@@ -53,12 +53,12 @@ impl Rate {
 
     /// Allows `count` units an hour.
     pub const fn per_hour(count: u32) -> Self {
-        Self::new(count, Duration::from_secs(3600))
+        Self::new(count, Duration::from_hours(1))
     }
 
     /// Allows `count` units a day.
     pub const fn per_day(count: u32) -> Self {
-        Self::new(count, Duration::from_secs(24 * 3600))
+        Self::new(count, Duration::from_hours(24))
     }
 
     /// The most units that can pass at once, after a pause. Default: the count. Range: at least 1.

@@ -27,7 +27,7 @@ type Replica = BoxCloneSyncService<Request<String>, Response<Tokens>, io::Error>
 type Pool = Balance<Replica, ByStatus, NoKey, RequestContext>;
 
 const WORKS: Act = Act::Takes(Duration::from_millis(20));
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// The endpoints and their callers.
 #[derive(Clone, Debug)]

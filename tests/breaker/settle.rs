@@ -144,7 +144,7 @@ async fn dropped_unsettled_call_is_cancelled_at_response_age() {
     let counting = bench(small().cancelled(Cancelled::FailureAfter(SECOND)));
     let quick = counting.response_after(Act::answer().after(ALMOST)).await;
     let slow = counting.response_after(Act::answer().after(SECOND)).await;
-    advance(Duration::from_secs(3600)).await;
+    advance(Duration::from_hours(1)).await;
     drop(quick);
     assert_eq!(counting.counts(), (0, 0, 0));
     drop(slow);
@@ -156,7 +156,7 @@ async fn late_response_is_slow_but_long_stream_is_not() {
     let config = small().slow_ratio(mainstay::Ratio::percent(50).unwrap());
     let bench = bench(config.slow_duration(SECOND));
     let quick = bench.response_after(Act::answer().after(ALMOST)).await;
-    advance(Duration::from_secs(3600)).await;
+    advance(Duration::from_hours(1)).await;
     quick.settle(Outcome::Success);
     assert_eq!(bench.circuit.snapshot().slow(), 0);
     bench

@@ -185,7 +185,7 @@ impl Service<()> for Strict {
         let left = |left: u32| left.checked_sub(1);
         if self
             .failures
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, left)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, left)
             .is_ok()
         {
             self.instance = Instance::Failed;

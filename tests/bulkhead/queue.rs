@@ -36,7 +36,7 @@ async fn largest_settings_reject_no_call() {
     bulkhead.handle.resize(1).unwrap();
     let (_, mut waits) = bulkhead.call();
     assert!(is_pending(&mut waits));
-    advance(Duration::from_secs(365 * 86_400)).await;
+    advance(Duration::from_hours(365 * 24)).await;
     assert!(is_pending(&mut waits));
     assert_eq!(bulkhead.counts(), (1000, 1));
 }

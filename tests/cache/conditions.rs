@@ -125,7 +125,7 @@ fn service_never_sends_more_than_without_a_cache() {
                 let before = (page.bodies.load(SeqCst), web.fetches());
                 let path = format!("/{}", below(2));
                 let read = async |copy: &Option<u64>| {
-                    let lines = copy.map(has).unwrap_or_default();
+                    let lines = copy.map_or_default(has);
                     let reply = web
                         .get(&path, &format!("cookie: {}\n{lines}", below(2)))
                         .await;

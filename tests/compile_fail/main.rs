@@ -98,7 +98,7 @@ fn incorrect_stack_has_helpful_compiler_error() {
     let ours = (overwrites || test_support::is_exact()).then(hints::Ours::read);
     let libraries = Libraries::build();
     let programs = files("rs");
-    assert!(!programs.is_empty());
+    assert_ne!(programs, [] as [PathBuf; 0]);
     let mut faults = Vec::new();
     for program in programs {
         let errors = libraries.compile(&program);

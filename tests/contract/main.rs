@@ -100,7 +100,7 @@ fn deadline_rows(matrix: &mut Matrix) {
         });
         matrix.row(&subject.metered("deadline_server"));
     }
-    let hour = DeadlineClientConfig::default().max(Duration::from_secs(3600));
+    let hour = DeadlineClientConfig::default().max(Duration::from_hours(1));
     let subject = Subject::new("deadline, client", |probe| {
         tower::ServiceBuilder::new()
             .map_request(Envelope::with("x-request-timeout-ms", "1000000"))

@@ -87,7 +87,7 @@ async fn failed_connection_has_same_status_as_without_stack() {
     let alone = KitClient::new(channel()).unary(GET, Bytes::new()).await;
     let alone = alone.unwrap_err();
     assert_eq!(alone.code(), Code::Unavailable);
-    assert!(!alone.message().is_empty());
+    assert_ne!(alone.message(), "");
     let (mut client, circuit) = client(channel());
     let status = client.unary(GET, Bytes::new()).await.unwrap_err();
     assert_eq!(status.code(), alone.code());

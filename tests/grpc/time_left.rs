@@ -24,7 +24,7 @@ use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
 const READ: &str = "/kit.Kit/Read";
 const LIMIT: Duration = Duration::from_secs(2);
-const HANG: Duration = Duration::from_secs(3600);
+const HANG: Duration = Duration::from_hours(1);
 
 /// The arrival of each attempt, and its `grpc-timeout`.
 type Attempts = Arc<Mutex<Vec<(Instant, String)>>>;

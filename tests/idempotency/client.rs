@@ -30,7 +30,7 @@ fn server(
         let mut seen = seen.lock().unwrap();
         seen.push(keys.collect());
         let mut response = Response::new(Full::default());
-        if seen.len() % 3 != 0 {
+        if !seen.len().is_multiple_of(3) {
             *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         }
         std::future::ready(Ok(response))

@@ -230,6 +230,7 @@ pub(crate) struct TextCapture {
     pub(crate) on_error: OnError,
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl Capture<Response, BoxError> for TextCapture {
     type Outer = Response;
 

@@ -173,6 +173,7 @@ impl Node {
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl Store for Node {
     type Error = BoxError;
 

@@ -21,7 +21,7 @@ const CALLS: u64 = 100;
 const LONG_PAUSE: Duration = Duration::from_secs(70);
 
 /// Longer than all waits together. A call that takes this long hangs.
-const HANG: Duration = Duration::from_secs(24 * 60 * 60);
+const HANG: Duration = Duration::from_hours(24);
 
 /// Runs `test` on a paused clock, with a new recorder.
 pub(crate) fn simulate<T>(test: impl AsyncFnOnce(&Recorder) -> T) -> T {

@@ -84,6 +84,7 @@ pub(crate) async fn cause(kind: Kind) -> Option<Kind> {
 
 struct Down;
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl Store for Down {
     type Error = &'static str;
 

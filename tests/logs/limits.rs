@@ -124,6 +124,7 @@ async fn leader_that_rejects_calls_names_min_remaining() {
 
 struct Down;
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl RateStore for Down {
     type Error = BoxError;
 

@@ -39,6 +39,7 @@ pub(crate) struct RecordingStore {
     pub(crate) claims: Arc<Mutex<Vec<Entry>>>,
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl Store for RecordingStore {
     type Error = Infallible;
 

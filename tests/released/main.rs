@@ -114,9 +114,9 @@ impl RecordingStore {
 }
 
 fn bytes(hex: &Value) -> Vec<u8> {
-    let digits = hex.as_str().unwrap().as_bytes().chunks_exact(2);
-    let byte = |pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
-    digits.map(byte).collect()
+    let (digits, _) = hex.as_str().unwrap().as_bytes().as_chunks();
+    let byte = |pair: &[u8; 2]| u8::from_str_radix(str::from_utf8(pair).unwrap(), 16).unwrap();
+    digits.iter().map(byte).collect()
 }
 
 /// Checks the key and the fingerprint of the last claim. With a different key, a request would run

@@ -16,6 +16,6 @@ pub(crate) fn term(number: u64) -> Option<TokenRecord> {
     };
     Some(TokenRecord {
         token: FencingToken::from_number(number)?,
-        owner: (number % 3 != 0).then_some(owner),
+        owner: (!number.is_multiple_of(3)).then_some(owner),
     })
 }

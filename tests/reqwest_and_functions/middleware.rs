@@ -145,7 +145,7 @@ async fn multipart_is_sent_again_with_the_same_key() {
 #[tokio::test]
 async fn second_stack_does_not_deny_an_attempt_that_has_run() {
     let mock = Mock::failing_once().await;
-    let hour = Duration::from_secs(3600);
+    let hour = Duration::from_hours(1);
     let breaker = opens_at_once().open_base(hour).open_max(hour);
     let circuit = Stack::client("host").without_retry().breaker(breaker);
     let client = ClientBuilder::new(client())

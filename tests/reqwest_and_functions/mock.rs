@@ -66,7 +66,7 @@ impl Mock {
         let requests = self.requests.lock().unwrap();
         let values = requests.iter().map(|each| each.headers().get(name));
         let text = |value: &http::HeaderValue| value.to_str().unwrap().to_owned();
-        values.map(|it| it.map(text).unwrap_or_default()).collect()
+        values.map(|it| it.map_or_default(text)).collect()
     }
 }
 

@@ -367,7 +367,7 @@ async fn call_waits_for_an_own_layer_that_is_not_ready() {
     let request = client().get(&mock.url);
     let mut call = Box::pin(request.send_with(&stack));
     assert!(futures::poll!(&mut call).is_pending());
-    assert!(mock.bodies().is_empty());
+    assert_eq!(mock.bodies(), [] as [Bytes; 0]);
 
     // From another task, so that only the layer's waker can resume the call.
     tokio::spawn(async move { permits.add_permits(1) });

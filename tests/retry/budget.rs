@@ -135,7 +135,7 @@ async fn forwarded_calls_are_not_reported_to_the_inner_budget() {
     let inner = layer(quick()).budget(Arc::clone(&recorder));
     let service = layer(quick()).layer(inner.layer(Server::failing()));
     drop(service.oneshot(Request::default()).await);
-    assert!(recorder.lines().is_empty());
+    assert_eq!(recorder.lines(), [] as [String; 0]);
 }
 
 async fn call_all(count: usize, layer: &mainstay::retry::RetryLayer<Classifier>, server: &Server) {

@@ -37,7 +37,7 @@ impl History {
     pub(crate) fn new(seed: u64, count: u32) -> Self {
         let rng = Rng::seeded(seed);
         let call = |id| {
-            let is_write = rng.bits() % 3 > 0;
+            let is_write = !rng.bits().is_multiple_of(3);
             let start = rng.duration(Duration::ZERO..=200 * MS);
             (start, Call { id, is_write })
         };

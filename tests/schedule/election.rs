@@ -30,6 +30,7 @@ impl FreeLease {
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl LeaseStore for FreeLease {
     const SAFETY: Safety = Safety::Fenced;
 

@@ -54,6 +54,7 @@ impl Faulty {
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl Store for Faulty {
     type Error = BoxError;
 

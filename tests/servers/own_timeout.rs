@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tower::{ServiceExt as _, service_fn};
 
 const OWN_TIMEOUT: Duration = Duration::from_secs(10);
-const HANG: Duration = Duration::from_secs(3600);
+const HANG: Duration = Duration::from_hours(1);
 /// The app makes ten calls a second.
 const CALLS: u32 = 1000;
 /// The service is fast for this time, which is that of the first 100 calls.

@@ -110,7 +110,7 @@ async fn key_with_an_idempotency_layer_keeps_its_stack() -> Result<(), BoxError>
         })?;
         let orders = tenants.layer(service_fn(async |_: String| Ok::<_, BoxError>(())));
         orders.clone().oneshot("first".to_owned()).await?;
-        tokio::time::advance(Duration::from_secs(3600)).await;
+        tokio::time::advance(Duration::from_hours(1)).await;
         orders.oneshot("second".to_owned()).await?;
         let keys = tenants.handle().keys();
         assert_eq!((keys.len(), &*keys[0].0), (1, kept));

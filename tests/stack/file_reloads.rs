@@ -45,8 +45,8 @@ fn random_file(rng: &Rng) -> (String, bool) {
     for stack in ["payments", "partners"] {
         writeln!(text, "[{stack}]").unwrap();
         for (key, values) in CHOICES {
-            if rng.bits() % 4 == 0 {
-                let value = values[usize::from(rng.bits() % 2 == 0)];
+            if rng.bits().is_multiple_of(4) {
+                let value = values[usize::from(rng.bits().is_multiple_of(2))];
                 writeln!(text, "{key} = {value}").unwrap();
                 is_valid &= *key != "breaker.probes";
             }
@@ -61,7 +61,7 @@ async fn unsteady(_: Request<String>) -> Result<Response<String>, BoxError> {
     tokio::task::yield_now().await;
     let mut response = Response::new(String::new());
     let is_first = Attempt::current().is_none_or(|attempt| attempt.number() == 1);
-    if is_first && CALLS.fetch_add(1, Ordering::Relaxed) % 4 == 0 {
+    if is_first && CALLS.fetch_add(1, Ordering::Relaxed).is_multiple_of(4) {
         *response.status_mut() = StatusCode::BAD_GATEWAY;
     }
     Ok(response)

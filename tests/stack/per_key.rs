@@ -91,7 +91,7 @@ async fn flood_of_hosts_leaves_known_hosts_alone() -> Result<(), BoxError> {
 #[tokio::test(start_paused = true)]
 async fn idle_open_circuit_is_evicted_unless_the_handle_set_it() -> Result<(), BoxError> {
     const OPEN: Duration = Duration::from_secs(300);
-    const DAY: Duration = Duration::from_secs(86_400);
+    const DAY: Duration = Duration::from_hours(24);
     let untouched: fn(&BreakerHandle) = |_| {};
     let turn_off = |it: &BreakerHandle| it.reconfigure(it.config().enabled(false)).unwrap();
     for (control, idle, listed) in [

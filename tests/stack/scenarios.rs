@@ -18,7 +18,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt as _, service_fn};
 
 /// Longer than every timeout of these tests.
-const HANG: Duration = Duration::from_secs(3600);
+const HANG: Duration = Duration::from_hours(1);
 
 type Client = BoxCloneSyncService<Request<()>, Response<()>, Error<Infallible>>;
 

@@ -36,6 +36,7 @@ async fn assert_ends_at_deadline<B>(call: impl Future<Output = Result<Response<B
 
 struct IdleWaker;
 
+#[expect(clippy::manual_noop_waker, reason = "the test counts its clones")]
 impl Wake for IdleWaker {
     fn wake(self: Arc<Self>) {}
 }

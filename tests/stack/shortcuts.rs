@@ -69,7 +69,7 @@ fn lists_of_pairs_keep_other_fields_and_ignore_case() -> Result<(), BoxError> {
         Carrier::remove(&mut list, field);
         // The method of `Vec` still comes first.
         assert_eq!(list.remove(0), pair(("other", "2")));
-        assert!(list.is_empty());
+        assert_eq!(list, [] as [(String, V); 0]);
     }
     let field = Field::new("id")?;
     check::<String>(field);
@@ -77,7 +77,7 @@ fn lists_of_pairs_keep_other_fields_and_ignore_case() -> Result<(), BoxError> {
 
     let mut texts = vec![("id".to_owned(), "1".to_owned())];
     texts.set(field, b"\xff");
-    assert!(texts.is_empty());
+    assert_eq!(texts, [] as [(String, String); 0]);
     Ok(())
 }
 

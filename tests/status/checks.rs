@@ -193,7 +193,7 @@ async fn limit_and_period_of_a_check_can_be_set() -> Result<(), BoxError> {
     }
     assert!((9..=12).contains(&runs.load(Ordering::Relaxed)));
 
-    let day = Duration::from_secs(24 * 3600);
+    let day = Duration::from_hours(24);
     assert!(
         slow()
             .timeout(day)?

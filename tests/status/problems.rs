@@ -152,7 +152,7 @@ async fn rejected_settings_file_is_shown_until_it_is_fixed() -> Result<(), BoxEr
     let _stack = Stack::server("orders").registry(&registry).build()?;
     let load = |text: &str| std::fs::write(&path, text).map(|()| registry.load(&path));
     load("[orders.bulkhead]\nconcurrency = 250\n")??;
-    sleep(Duration::from_secs(3600)).await;
+    sleep(Duration::from_hours(1)).await;
     assert!(load("[orders.bulkhead]\nconcurency = 50\n")?.is_err());
     sleep(Duration::from_secs(600)).await;
     let (rejected, good) = ("Settings rejected for 10 min", "settings apply for 1 h");

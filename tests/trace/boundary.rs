@@ -38,11 +38,11 @@ async fn restart_keep_state_keeps_only_the_state() {
     let seen = through(&layer, incoming()).await;
     assert_ne!(seen.sent().trace_id(), parent().trace_id());
     assert_eq!(seen.all("tracestate"), ["a=1"]);
-    assert!(seen.all("baggage").is_empty());
+    assert_eq!(seen.all("baggage"), [] as [&str; 0]);
 
     // Without a valid parent, the state is not kept.
     let seen = through(&layer, request([("tracestate", "a=1")])).await;
-    assert!(seen.all("tracestate").is_empty());
+    assert_eq!(seen.all("tracestate"), [] as [&str; 0]);
 }
 
 #[tokio::test]

@@ -51,7 +51,7 @@ async fn existing_trace_headers_are_replaced_by_one_of_each() {
     incoming.extensions_mut().insert(parent());
     let seen = through(&client(), incoming).await;
     assert_eq!(seen.sent().trace_id(), parent().trace_id());
-    assert!(seen.all("tracestate").is_empty());
+    assert_eq!(seen.all("tracestate"), [] as [&str; 0]);
 }
 
 /// HTTP/2 keeps a sensitive header out of its table. A server's log still shows the value.

@@ -39,11 +39,9 @@ async fn off_layers_leave_headers_and_context_unchanged() {
         assert_eq!(seen.attached, None);
         assert_eq!(seen.current, Some(outer.clone()));
     }
-    assert!(
-        through(&client, request([]))
-            .await
-            .all("traceparent")
-            .is_empty()
+    assert_eq!(
+        through(&client, request([])).await.all("traceparent"),
+        [] as [&str; 0]
     );
 
     turn(&server.handle(), true);

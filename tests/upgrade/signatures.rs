@@ -162,6 +162,7 @@ const CAPTURE: &str = "`Capture::capture` gets a `CaptureContext`";
 /// Stores the bytes of a response.
 struct Raw;
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl Capture<Bytes, BoxError> for Raw {
     type Outer = Bytes;
 

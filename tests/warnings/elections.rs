@@ -89,7 +89,7 @@ async fn second_job_for_one_name_fails_the_run_at_once() {
             assert!(has_remedy && text.contains("billing"), "{text}");
         }
         assert_eq!(error.failed().len(), 1);
-        assert!(error.cut().is_empty());
+        assert_eq!(error.cut(), []);
     }
     assert!(began.elapsed() < SECOND);
 }

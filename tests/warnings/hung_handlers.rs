@@ -24,6 +24,7 @@ enum Faulty {
     Down(Manner),
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl Store for Faulty {
     type Error = io::Error;
 

@@ -71,7 +71,7 @@ impl Node {
                 if self.missing.is_empty() {
                     // It crashes after the votes, with the decision sent to at most one.
                     self.store(State::Committed, cx);
-                    if cx.random() % 2 == 0 {
+                    if cx.random().is_multiple_of(2) {
                         cx.send(PARTICIPANTS[0], Message::Commit);
                     }
                     cx.crash();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay::ConfigError;
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 /// The settings of a [`Runner`](crate::Runner). Replicas may have different ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,8 +32,8 @@ impl Default for SagaConfig {
             step_timeout: Duration::from_secs(60),
             base_delay: Duration::from_secs(1),
             max_delay: Duration::from_secs(60),
-            give_up: Duration::from_secs(15 * 60),
-            stuck_after: Duration::from_secs(3600),
+            give_up: Duration::from_mins(15),
+            stuck_after: Duration::from_hours(1),
             retention: DAY.saturating_mul(7),
             max_state_bytes: 256 * 1024,
         }

@@ -38,7 +38,7 @@ impl Operator {
         let (record, command) = match (self.seen.take(), response) {
             (None, Body::Found(Some(record))) => {
                 let waits = record.status == Status::Running && record.claims == 0;
-                if record.status != Status::Stuck && !(waits && random % 3 == 0) {
+                if record.status != Status::Stuck && !(waits && random.is_multiple_of(3)) {
                     return None;
                 }
                 match random % 5 {
@@ -48,7 +48,7 @@ impl Operator {
                 }
             }
             (Some(record), Body::Effect(has_effect)) => {
-                let command = true_fact(&record, has_effect, random % 2 == 0);
+                let command = true_fact(&record, has_effect, random.is_multiple_of(2));
                 (record, command)
             }
             _ => return None,

@@ -34,7 +34,7 @@ impl Node {
             return Body::Accepted(false);
         }
         if key.ran.is_none() {
-            let is_applied = step == 3 || random % 10 > 0;
+            let is_applied = step == 3 || !random.is_multiple_of(10);
             (key.ran, key.effects) = (Some(is_applied), key.effects + i32::from(is_applied));
         }
         Body::Accepted(key.ran == Some(true))

@@ -282,10 +282,10 @@ fn set_state(progress: &mut Progress, state: State, has_undo: bool) {
     progress.unsure = false;
     if !has_undo {
         progress.forget_results();
-    } else if let [.., before, _] = progress.steps.as_slice() {
-        if old.get() != progress.state.get() {
-            progress.earlier.insert(before.clone(), old);
-        }
+    } else if let [.., before, _] = progress.steps.as_slice()
+        && old.get() != progress.state.get()
+    {
+        progress.earlier.insert(before.clone(), old);
     }
 }
 

@@ -220,7 +220,7 @@ impl Node {
         attempt.progress.unsure &= self.mutant != Mutant::NoUnsure;
         // A step may decline without a request, for example because an offer has expired.
         let odds = if attempt.step == 2 { 5 } else { 20 };
-        if cx.random() % odds == 0 {
+        if cx.random().is_multiple_of(odds) {
             self.end(attempt, Outcome::Declined("expired".into()), cx.now(), cx);
         } else {
             self.ask(Activity::Calling(attempt, cx.now()), cx);
@@ -237,7 +237,7 @@ impl Node {
         let took = cx.now().saturating_sub(began);
         let mut write = self.policy.end(attempt, outcome, took, cx.random());
         // The runner shuts down.
-        if cx.random() % 20 == 0 {
+        if cx.random().is_multiple_of(20) {
             write.release();
         }
         self.ask(Activity::Saving(write), cx);

@@ -18,7 +18,7 @@ use tower::{BoxError, Layer, ServiceExt};
 pub(crate) async fn serve(origin: SocketAddr) -> Result<SocketAddr, BoxError> {
     // The suite counts the requests that reach its server, so none may come from chance or a retry.
     let config = CacheConfig::default().early_refresh(false);
-    let cache = CacheLayer::http("origin", config.stale_if_error(Duration::from_secs(3600)))?;
+    let cache = CacheLayer::http("origin", config.stale_if_error(Duration::from_hours(1)))?;
     let mut client = Client::builder(TokioExecutor::new());
     let client = client.pool_max_idle_per_host(0).build_http::<Body>();
     let cache = cache.shared().scope(|_| "");

@@ -32,7 +32,7 @@ pub fn start(shutdown: Shutdown, listen: SocketAddr) -> Result<(Shutdown, Socket
     let store = MemoryStore::default();
     // A full store rejects writes, and the client's random keys serve only one call. Keep keys
     // longer if your clients send them again later.
-    let config = IdempotencyConfig::at_most_once().retention(Duration::from_secs(3600));
+    let config = IdempotencyConfig::at_most_once().retention(Duration::from_hours(1));
     let once = IdempotencyLayer::grpc("stock", config, store)?
         // Each tenant has keys of its own, so no tenant can get another's stored response.
         .scope(|request: &http::Request<Body>| {

@@ -410,11 +410,13 @@ impl Model {
     fn reopen(&mut self, at: Time, retry_after: Option<Duration>) {
         self.failed_half_opens += 1;
         self.record_opening_failure(retry_after);
-        if let Mode::HalfOpen(HalfOpen { open_until, .. }) = self.mode {
-            if at < open_until && self.failed_half_opens == 1 && !self.extra.is_wait_set {
-                let rest = Duration::from_nanos((open_until - at).try_into().unwrap());
-                return self.open(at, rest);
-            }
+        if let Mode::HalfOpen(HalfOpen { open_until, .. }) = self.mode
+            && at < open_until
+            && self.failed_half_opens == 1
+            && !self.extra.is_wait_set
+        {
+            let rest = Duration::from_nanos((open_until - at).try_into().unwrap());
+            return self.open(at, rest);
         }
         let backoff = self.open_duration(retry_after);
         let trips = *self.config.pushback == OnPushback::Trip;

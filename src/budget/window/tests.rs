@@ -84,7 +84,7 @@ fn update_after_a_century_idle_is_bounded_w2() {
     let mut window = Window::new(config(20, 10), start);
     window.update(1000, start);
     withdraw_all(&mut window);
-    let years = Duration::from_secs(100 * 365 * 24 * 3600);
+    let years = Duration::from_hours(100 * 365 * 24);
     let shortest = config(20, 10).window(Duration::from_millis(1));
     window.reconfigure(shortest, start);
     window.update(1000, start + years); // 3e13 slots
@@ -216,7 +216,7 @@ fn run(seed: u64) {
                 let spent = model.spent.iter().position(|spent| *spent == at);
                 model.spent.remove(spent.unwrap());
             }
-            5 if rng.bits() % 4 == 0 => {
+            5 if rng.bits().is_multiple_of(4) => {
                 let next = any_config(&rng);
                 window.update(entered, now);
                 model.last_clock_reading = now;

@@ -141,10 +141,9 @@ pub(super) fn decode<const N: usize, const DIGITS: usize>(
         seen |= *value;
     }
     let mut bytes = [0; N];
-    for (byte, pair) in bytes.iter_mut().zip(values.chunks_exact(2)) {
-        if let [high, low] = pair {
-            *byte = (high << 4) | low;
-        }
+    let (pairs, _) = values.as_chunks();
+    for (byte, [high, low]) in bytes.iter_mut().zip(pairs) {
+        *byte = (high << 4) | low;
     }
     (seen <= 0xf).then_some(bytes)
 }
@@ -162,10 +161,11 @@ pub(super) fn decode_ids(digits: &[u8; 48]) -> Option<[u8; 24]> {
 pub(super) fn encode<const N: usize, const DIGITS: usize>(bytes: &[u8; N]) -> [u8; DIGITS] {
     const { assert!(DIGITS == 2 * N) };
     let mut digits = [0; DIGITS];
-    for (pair, byte) in digits.chunks_exact_mut(2).zip(bytes) {
+    let (pairs, _) = digits.as_chunks_mut();
+    for (pair, byte) in pairs.iter_mut().zip(bytes) {
         let byte = u16::from(*byte);
         let halves = (byte >> 4) | ((byte & 0xf) << 8);
-        pair.copy_from_slice(&halves.to_le_bytes());
+        *pair = halves.to_le_bytes();
     }
     for digit in &mut digits {
         *digit = digit_of(*digit);

@@ -62,7 +62,7 @@ impl LocalNode {
     /// # Errors
     /// If `N` is not an odd number from 1 to 63, or if it is called outside of a tokio runtime.
     pub fn quorum<const N: usize>(name: impl Into<Name>) -> Result<[Self; N], ConfigError> {
-        if N % 2 == 0 || N > MAX_NODES {
+        if N.is_multiple_of(2) || N > MAX_NODES {
             return Err(ConfigError::new("nodes", N, "an odd number from 1 to 63"));
         }
         require_runtime()?;

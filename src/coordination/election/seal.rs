@@ -86,6 +86,7 @@ where
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoSeal;
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl Seal for NoSeal {
     async fn seal(&self, _token: FencingToken) -> Result<(), Unsealed> {
         Ok(())

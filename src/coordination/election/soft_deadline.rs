@@ -54,7 +54,7 @@ impl SoftDeadline {
     pub(super) fn renew(&self, deadline: Moment) -> bool {
         let later = |current: u64| (current != TERM_OVER).then(|| current.max(nanos(deadline)));
         self.0
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, later)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, later)
             .is_ok()
     }
 

@@ -58,10 +58,10 @@ impl Shared {
             let step = {
                 let mut state = self.state.lock();
                 let step = state.next_record_step(token, failures)?;
-                if step == RecordStep::Done {
-                    if let Some(taken) = take(&mut state) {
-                        return Ok(taken);
-                    }
+                if step == RecordStep::Done
+                    && let Some(taken) = take(&mut state)
+                {
+                    return Ok(taken);
                 }
                 caller.count(&mut state);
                 step

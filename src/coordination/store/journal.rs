@@ -92,10 +92,9 @@ pub(super) fn read(name: &str, bytes: &[u8]) -> Result<Journal, StoreError> {
         next: 1,
     };
     let mut is_past_end = false;
-    let pairs = first
-        .chunks_exact(SLOT_LENGTH)
-        .zip(second.chunks_exact(SLOT_LENGTH));
-    for (index, (a, b)) in pairs.enumerate() {
+    let (first, _) = first.as_chunks::<SLOT_LENGTH>();
+    let (second, _) = second.as_chunks::<SLOT_LENGTH>();
+    for (index, (a, b)) in first.iter().zip(second).enumerate() {
         match read_slot(index, a, b)? {
             SlotState::Blank | SlotState::Broken if index == 0 => {
                 return Err(damaged(bytes, "the header is damaged"));

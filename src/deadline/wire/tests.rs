@@ -6,7 +6,7 @@ use super::Format;
 use crate::context::Field;
 
 const GRPC: Format = Format::GRPC_TIMEOUT;
-const LONGEST: Duration = Duration::from_secs(99_999_999 * 3600);
+const LONGEST: Duration = Duration::from_hours(99_999_999);
 
 /// Returns the next shorter duration.
 fn one_nano_less(time: Duration) -> Duration {
@@ -26,7 +26,7 @@ fn encode(format: Format, left: Duration) -> Option<String> {
 #[test]
 fn grpc_reads_every_unit() {
     let units = [
-        ("1H", Duration::from_secs(3600)),
+        ("1H", Duration::from_hours(1)),
         ("1M", Duration::from_secs(60)),
         ("1S", Duration::from_secs(1)),
         ("1m", Duration::from_millis(1)),
@@ -134,11 +134,8 @@ fn grpc_writes_the_finest_unit_that_fits() {
         (Duration::from_secs(100_000), "100000S"),
         (one_nano_less(Duration::from_secs(100_000_000)), "99999999S"),
         (Duration::from_secs(100_000_000), "1666666M"),
-        (
-            one_nano_less(Duration::from_secs(6_000_000_000)),
-            "99999999M",
-        ),
-        (Duration::from_secs(6_000_000_000), "1666666H"),
+        (one_nano_less(Duration::from_mins(100_000_000)), "99999999M"),
+        (Duration::from_mins(100_000_000), "1666666H"),
         (LONGEST, "99999999H"),
         (LONGEST + nano, "99999999H"),
         (LONGEST * 2, "99999999H"),
@@ -205,7 +202,7 @@ proptest! {
     #[test]
     fn grpc_reads_every_value_of_the_grammar(count in 0..=99_999_999_u32, unit in 0..6_usize) {
         let (name, length) = [
-            ('H', Duration::from_secs(3600)),
+            ('H', Duration::from_hours(1)),
             ('M', Duration::from_secs(60)),
             ('S', Duration::from_secs(1)),
             ('m', Duration::from_millis(1)),

@@ -146,7 +146,7 @@ mod tests {
             "Access-Control-Allow-Credentials",
             "Access-Control-Expose-Headers",
         ];
-        assert!(stored(&rule, &prefixed).is_empty());
+        assert_eq!(stored(&rule, &prefixed), [] as [String; 0]);
         let kept = [
             "cache-control",
             "content-encoding",
@@ -186,7 +186,7 @@ mod tests {
         let names = ["content-type", "set-cookie", "connection", "date"];
         assert_eq!(stored(&rule, &names), ["set-cookie"]);
         rule.only([]);
-        assert!(stored(&rule, &names).is_empty());
+        assert_eq!(stored(&rule, &names), [] as [String; 0]);
     }
 
     #[test]

@@ -200,7 +200,7 @@ impl Shard {
     /// used.
     pub(super) fn next_sweep_offset(&mut self) -> Option<usize> {
         self.operations = self.operations.wrapping_add(1);
-        let is_time = self.operations % OTHER_SHARD_SWEEP_INTERVAL == 0;
+        let is_time = self.operations.is_multiple_of(OTHER_SHARD_SWEEP_INTERVAL);
         is_time.then_some(self.operations / OTHER_SHARD_SWEEP_INTERVAL)
     }
 

@@ -46,12 +46,14 @@ pub(super) fn check(
             last,
             unused: &mut unused,
         };
-        if check.stacks.is_empty() && check.is_strict(&[name]) && typo_checks.next().is_some() {
-            if let Some(meant) = nearest_stack_name(name, &known) {
-                let missing = "there is no stack with this name";
-                let error = document.unknown_name_error(&[name], missing, Some(meant), known);
-                return Err(error.with_advice("if it is built later, add `optional = true`"));
-            }
+        if check.stacks.is_empty()
+            && check.is_strict(&[name])
+            && typo_checks.next().is_some()
+            && let Some(meant) = nearest_stack_name(name, &known)
+        {
+            let missing = "there is no stack with this name";
+            let error = document.unknown_name_error(&[name], missing, Some(meant), known);
+            return Err(error.with_advice("if it is built later, add `optional = true`"));
         }
         check.check_layer_tables(&section, &[OPTIONAL, KEYS])?;
         if section.entries.contains_key(KEYS) {

@@ -247,6 +247,6 @@ mod tests {
             );
         }
         assert_eq!(Options::drawn(7), Options::drawn(7));
-        assert!(Options::calm_sea(7).faults().is_empty());
+        assert_eq!(Options::calm_sea(7).faults(), [] as [&str; 0]);
     }
 }

@@ -315,7 +315,7 @@ impl<'a, C: Cluster> Run<'a, C> {
     ) {
         add_saturating(&mut self.stats.sent, 1);
         let link = (from, to);
-        let faults_end = Some(self.faults_end).filter(|_| self.has_faults());
+        let faults_end = self.has_faults().then_some(self.faults_end);
         let arrivals = self
             .network
             .arrivals(link, sent_at, faults_end, self.options, &self.random);

@@ -121,8 +121,8 @@ fn percent(percent: u8) -> Ratio {
 fn same_options_reproduce_the_run() {
     let options = Options::drawn(5).lost(percent(10)).drift(percent(5));
     let first_run = observe(&options, NO_CHECK);
-    assert!(first_run == observe(&options, NO_CHECK));
-    assert!(first_run != observe(&options.with_seed(6), NO_CHECK));
+    assert_eq!(first_run, observe(&options, NO_CHECK));
+    assert_ne!(first_run, observe(&options.with_seed(6), NO_CHECK));
 }
 
 #[test]

@@ -82,7 +82,7 @@ async fn every_node_runs_its_job_in_turn() {
     tokens.sort();
     tokens.dedup();
     assert_eq!(tokens.len(), 10);
-    assert!(client.clone().leases().await.unwrap().leases().is_empty());
+    assert_eq!(client.clone().leases().await.unwrap().leases(), []);
 
     let metrics = snapshotter.snapshot().into_vec();
     let taken = metrics.iter().find(|(key, ..)| {

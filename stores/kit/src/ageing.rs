@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 /// Much longer than the whole suite takes in real time.
-const UNIT: Duration = Duration::from_secs(3600);
+const UNIT: Duration = Duration::from_hours(1);
 
 /// The keys that a store has written to its server.
 pub trait StoredKeys: Send + Sync + 'static {

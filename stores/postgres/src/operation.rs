@@ -34,7 +34,7 @@ impl PoolWatch {
 
     fn longest_connecting(&self) -> Duration {
         let oldest = self.connecting.lock().iter().min().copied();
-        oldest.map(|since| since.elapsed()).unwrap_or_default()
+        oldest.map_or_default(|since| since.elapsed())
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{Connection, Error, RedisStore};
 
 /// The longest wait that a call is charged for: a hundred years. So the script's sums fit into the
 /// integers of a reply.
-const LONGEST_WAIT: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+const LONGEST_WAIT: Duration = Duration::from_hours(100 * 365 * 24);
 
 impl<C: Connection> RateStore for RedisStore<C> {
     type Error = Error;

@@ -20,7 +20,7 @@ use tower::{BoxError, Layer as _, ServiceExt as _};
 
 use support::connect;
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn store<C: Connection>(connection: C) -> RedisStore<C> {
     RedisStore::new(connection, RedisConfig::default())

@@ -199,12 +199,13 @@ impl Store {
     fn take(&mut self, floor: Option<u64>) -> Result<u64, AcquireError> {
         let now = Instant::now();
         let mut state = self.server.state();
-        if let Some((leader, _, until)) = state.holder {
-            if leader != self.node && now < until {
-                let retry = until - now;
-                let leader = Some(leader);
-                return Err(AcquireError::Taken { leader, retry });
-            }
+        if let Some((leader, _, until)) = state.holder
+            && leader != self.node
+            && now < until
+        {
+            let retry = until - now;
+            let leader = Some(leader);
+            return Err(AcquireError::Taken { leader, retry });
         }
         let highest = state.high.max(floor.unwrap_or(0));
         let number = highest.checked_add(1).ok_or(AcquireError::Exhausted)?;

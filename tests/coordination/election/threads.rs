@@ -43,6 +43,7 @@ impl BlockingStore {
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl LeaseStore for BlockingStore {
     const SAFETY: Safety = Safety::Advisory;
 

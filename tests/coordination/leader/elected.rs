@@ -86,6 +86,7 @@ impl Store {
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl LeaseStore for Store {
     const SAFETY: Safety = Safety::Fenced;
 
@@ -204,7 +205,7 @@ async fn unpolled_call_delays_release_of_lease() {
     node.watch.otherwise(Act::hang());
     let call = node.begin();
     assert_eq!(guard.resign(50 * MS).await, Resigned::Pending);
-    assert!(server.0.lock().unwrap().released.is_empty());
+    assert_eq!(server.0.lock().unwrap().released, [] as [usize; 0]);
     drop(call);
     sleep(MS).await;
     assert_eq!(server.0.lock().unwrap().released, [0]);

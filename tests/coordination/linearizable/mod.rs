@@ -15,7 +15,7 @@ use world::{Guard, World};
 /// Every second seed uses the faults that deliver old messages late, so that many of them occur.
 fn options(seed: u64) -> Options {
     let percent = |percent| Ratio::percent(percent).unwrap();
-    let options = if seed % 2 == 0 {
+    let options = if seed.is_multiple_of(2) {
         Options::drawn(seed)
     } else {
         Options::calm_sea(seed)
@@ -64,7 +64,7 @@ fn assert_failures_are_found(guard: Guard) {
         found.len(),
         found.first()
     );
-    assert!(!found.is_empty());
+    assert_ne!(found, [] as [u64; 0]);
 }
 
 #[test]

@@ -41,7 +41,11 @@ pub(super) struct Register {
 }
 
 fn work(random: u64) -> Duration {
-    let most = if random % 10 == 0 { WORK } else { WORK / 20 };
+    let most = if random.is_multiple_of(10) {
+        WORK
+    } else {
+        WORK / 20
+    };
     Duration::from_nanos(random / 10 % most)
 }
 

@@ -71,7 +71,7 @@ impl Service<LeaseRequest> for UnreliableLink {
             }
             let response = link.acceptor.clone().oneshot(request).await?;
             sleep(link.delay()).await;
-            if link.rng.bits() % 10 == 0 {
+            if link.rng.bits().is_multiple_of(10) {
                 return Err(Broken.into());
             }
             Ok(response)
@@ -129,7 +129,8 @@ async fn run_node(
                 terms.lock().unwrap()[at].until = end(ends);
             }
         }
-        if rng.bits() % 3 > 0 {
+        let releases = !rng.bits().is_multiple_of(3);
+        if releases {
             let now = Instant::now();
             {
                 let mut terms = terms.lock().unwrap();

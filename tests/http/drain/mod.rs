@@ -46,7 +46,7 @@ impl Body for Upload {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.rest.map(SizeHint::with_exact).unwrap_or_default()
+        self.rest.map_or_default(SizeHint::with_exact)
     }
 }
 

@@ -346,11 +346,12 @@ impl ReferenceStore {
             _ => None,
         };
         let is_new = !rows.contains_key(&self.at(*key));
-        if is_full && is_new {
-            if let Some(victim) = victim {
-                rows.remove(&victim);
-                return false;
-            }
+        if is_full
+            && is_new
+            && let Some(victim) = victim
+        {
+            rows.remove(&victim);
+            return false;
         }
         is_full && is_new
     }

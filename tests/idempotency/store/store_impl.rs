@@ -8,6 +8,7 @@ use mainstay::idempotency::{Claim, Claimed, Fenced, Store, StoreKey, Stored, Tom
 use super::fault::Fault;
 use super::reference_store::ReferenceStore;
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl Store for ReferenceStore {
     type Error = Infallible;
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::fixtures::{ACQUIRED, LEASE, claim, claims, finishes, memory, record};
 
-const LONG: Duration = Duration::from_secs(3600);
+const LONG: Duration = Duration::from_hours(1);
 
 fn store() -> MemoryStore {
     memory(10_000, 64 << 20)

@@ -77,6 +77,7 @@ pub(super) struct Records {
     pub(super) link: Link,
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl Store for Records {
     type Error = BoxError;
 

@@ -26,7 +26,7 @@ pub(super) const READ: &str = "/shop.Stock/Count";
 pub(super) const WRITE: &str = "/shop.Stock/Reserve";
 
 /// Longer than every default time limit.
-const PATIENCE: Duration = Duration::from_secs(3600);
+const PATIENCE: Duration = Duration::from_hours(1);
 
 /// The request that a caller sends.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -288,7 +288,7 @@ async fn describe_result<R: http_body::Body, E: Display>(
         Err(error) => return error.to_string(),
     };
     let end = match body.collect().await {
-        Ok(body) => body.trailers().map(describe).unwrap_or_default(),
+        Ok(body) => body.trailers().map_or_default(describe),
         Err(_) => "with a broken body".to_owned(),
     };
     format!("{} {} {end}", head.status, describe(&head.headers))

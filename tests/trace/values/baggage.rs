@@ -94,7 +94,7 @@ fn several_fields_are_merged_into_one() {
     baggage.inject(&mut message);
     assert_eq!(message.values("baggage"), ["a=1;p,b=2,c=3"]);
     Baggage::default().inject(&mut message);
-    assert!(message.values("baggage").is_empty());
+    assert_eq!(message.values("baggage"), [] as [&str; 0]);
     assert_eq!(message.values("other"), ["d=4"]);
     assert!(Baggage::extract(&Message::default()).is_empty());
 }

@@ -190,7 +190,7 @@ fn p10_any_replaced_byte_is_checked_without_a_panic() {
 #[test]
 fn p3_only_spaces_and_tabs_are_trimmed() {
     for byte in 0..=u8::MAX {
-        let is_white = [b' ', b'\t'].contains(&byte);
+        let is_white = b" \t".contains(&byte);
         for value in [
             [&[byte], PARENT.as_bytes()].concat(),
             [PARENT.as_bytes(), &[byte]].concat(),

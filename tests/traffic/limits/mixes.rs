@@ -120,7 +120,9 @@ impl Mix {
         let mean = 1.0 / (phase.load * self.rate);
         match self.burst {
             0 => mean,
-            burst if number % burst == 0 => -(1.0 - uniform(rng)).ln() * mean * f64::from(burst),
+            burst if number.is_multiple_of(burst) => {
+                -(1.0 - uniform(rng)).ln() * mean * f64::from(burst)
+            }
             _ => 0.0,
         }
     }

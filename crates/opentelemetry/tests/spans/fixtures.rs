@@ -33,6 +33,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, Default)]
 struct Exporter(Arc<Mutex<Vec<SpanData>>>);
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl SpanExporter for Exporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         self.0.lock().unwrap().extend(batch);

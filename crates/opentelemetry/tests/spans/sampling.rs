@@ -30,7 +30,7 @@ async fn job_in_a_root_context_bypasses_the_sampler() {
 async fn job_in_its_own_span_follows_the_sampler() {
     let spans = Spans::with(Sampler::AlwaysOff, "info");
     job().instrument(info_span!("job")).await;
-    assert!(spans.all().is_empty());
+    assert_eq!(spans.all(), [] as [opentelemetry_sdk::trace::SpanData; 0]);
 
     let spans = Spans::with(Sampler::AlwaysOn, "info");
     job().instrument(info_span!("job")).await;

@@ -73,7 +73,10 @@ async fn span_ends_with_the_response_while_a_task_holds_it() {
     });
     post(server(handler), &[]).await;
     let request = spans.one(NAME);
-    assert!(spans.attempts().is_empty());
+    assert_eq!(
+        spans.attempts(),
+        [] as [opentelemetry_sdk::trace::SpanData; 0]
+    );
     tokio::time::sleep(TIMEOUT).await;
     assert_child(&spans.one("GET"), &spans.one(NAME));
     assert_eq!(spans.one(NAME).end_time, request.end_time);

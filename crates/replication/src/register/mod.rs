@@ -37,7 +37,7 @@ use round::Round;
 
 const MAX_REPLICAS: usize = 15;
 /// Replaces longer timeouts, which an `Instant` may be unable to hold.
-const YEAR: Duration = Duration::from_secs(365 * 86_400);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 
 #[cfg_attr(all(doc, not(doctest)), doc = include!("../guide/links/docs-register.in"))]
 #[doc = include_str!("../../docs/register.md")]

@@ -75,10 +75,11 @@ impl MemoryStore {
 
     fn view<T: Default>(&self, register: &str, view: impl FnOnce(&Contents) -> T) -> T {
         let state = self.state.lock();
-        state.registers.get(register).map(view).unwrap_or_default()
+        state.registers.get(register).map_or_default(view)
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl ReplicaStore for MemoryStore {
     fn id(&self) -> ReplicaId {
         self.id

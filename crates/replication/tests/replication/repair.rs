@@ -126,7 +126,13 @@ async fn hung_replica_costs_one_timeout_and_others_are_repaired() {
 async fn keys_that_a_replica_rejects_do_not_stop_the_others() {
     let (cluster, large) = (Cluster::new(), "x".repeat(60_000).leak());
     cluster.link(0).replica = ReplicaService::new(MemoryStore::new(ReplicaId(0)).max_bytes(50_000));
-    let value = |key: u32| if key % 3 == 0 { &*large } else { "small" };
+    let value = |key: u32| {
+        if key.is_multiple_of(3) {
+            &*large
+        } else {
+            "small"
+        }
+    };
     for key in 0..90 {
         cluster.put(1, &key.to_string(), 1, value(key)).await;
     }

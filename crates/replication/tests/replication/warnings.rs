@@ -105,5 +105,5 @@ async fn second_outage_is_logged_10_s_after_the_first() {
     // An outage that continues is not logged again.
     sleep(2 * INTERVAL).await;
     read(&flags).await;
-    assert!(levels.take().is_empty());
+    assert_eq!(levels.take(), [] as [Level; 0]);
 }

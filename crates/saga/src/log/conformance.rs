@@ -7,7 +7,7 @@ use crate::error::BoxError;
 use super::{HANDED_OVER, Lane, Record, SagaLog, Status};
 
 const NOW: Duration = Duration::ZERO;
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Checks that a log meets the contract of [`SagaLog`]. It must have no sagas with a name that
 /// begins with `conformance`.

@@ -46,6 +46,7 @@ impl Default for MemoryLog {
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl SagaLog for MemoryLog {
     type Error = BoxError;
 

@@ -29,7 +29,7 @@ pub(crate) const REJECTIONS: [(&str, u16); 4] = [
     ("/small", 413),
 ];
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 pub(crate) async fn start() -> SocketAddr {
     let app = app().await.unwrap();

@@ -13,7 +13,7 @@ use crate::app::{Counter, Orders, Side, WORK, keys, keys_with, place, same_user}
 use crate::client::Client;
 use crate::client::Status::{Fresh, Replay};
 
-const HOUR: Duration = Duration::from_secs(60 * 60);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn timeout() -> TimeoutLayer {
     TimeoutLayer::with_status_code(StatusCode::REQUEST_TIMEOUT, WORK / 2)

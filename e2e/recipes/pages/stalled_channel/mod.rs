@@ -20,7 +20,7 @@ use clients::{Client, OF_THE_GUIDE, OPTIONAL_LAYERS, Wrap};
 
 /// The size of the channel's buffer. The calls must fill it before a breaker opens.
 const BUFFER: usize = 4;
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// The calls that fill the channel's buffer.
 #[derive(Clone, Copy, Debug)]

@@ -210,9 +210,9 @@ fn unknown_file_is_foreign_and_empty_file_is_damaged() {
 fn file_format_is_stable() {
     let bytes = new_file_bytes("ledger", Some(term(7, Some((2, 3))))).unwrap();
     let hex = |slot: usize| {
-        let pairs = bytes[slot * SLOT_LENGTH..][..SLOT_LENGTH].chunks_exact(16);
-        let number = |pair: &[u8]| u128::from_be_bytes(pair.try_into().unwrap());
-        let texts: Vec<_> = pairs.map(|pair| format!("{:032x}", number(pair))).collect();
+        let (pairs, _) = bytes[slot * SLOT_LENGTH..][..SLOT_LENGTH].as_chunks::<16>();
+        let text = |pair: &[u8; 16]| format!("{:032x}", u128::from_be_bytes(*pair));
+        let texts: Vec<_> = pairs.iter().map(text).collect();
         texts.concat()
     };
     let header = "eb92ccba6d73746f6b656e31066c6564676572";

@@ -15,7 +15,7 @@ use tower::BoxError;
 use crate::trial::{Node, Process, check_each_fault};
 use crate::{eventually, pool, ready_pool};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn postgres_repeats_a_report_only_if_its_record_is_lost() {
@@ -50,7 +50,7 @@ async fn redis_repeats_a_report_only_if_its_record_is_lost() {
 async fn runs(schedule: Schedule, store: impl Store) -> usize {
     let metrics = Metrics::of("job", "report");
     let job = metrics.record(|| PeriodicJob::new("report", schedule, store).unwrap());
-    let job = job.clock(|| UNIX_EPOCH + Duration::from_secs(1_800_000_000));
+    let job = job.clock(|| UNIX_EPOCH + Duration::from_hours(500_000));
     let election = LeaderElection::in_process(format!("{schedule:?}")).unwrap();
     let guard = election.campaign().await.unwrap();
     let mut runs = 0;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tower::BoxError;
 
 const SECOND: Duration = Duration::from_secs(1);
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Runs a trial for each fault, all at the same time. `start` starts one node.
 pub(super) async fn check_each_fault(start: impl AsyncFn(Node) -> Process) {

@@ -214,10 +214,10 @@ impl<T: 'static> Checkout<T> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<T, Error>>> {
         self.wakes.task.register(cx.waker());
         // Ordering: pairs with the store in `wake`.
-        if self.wakes.is_woken.swap(false, Ordering::Acquire) {
-            if let Poll::Ready(lent) = self.advance() {
-                return Poll::Ready(Some(lent));
-            }
+        if self.wakes.is_woken.swap(false, Ordering::Acquire)
+            && let Poll::Ready(lent) = self.advance()
+        {
+            return Poll::Ready(Some(lent));
         }
         let Stage::HasSlot { may_connect } = self.stage else {
             return Poll::Pending;

@@ -207,7 +207,7 @@ async fn record_has_all_parts_and_follows_the_commits() {
     assert_eq!(order, ["committed first", "staged first"]);
     assert_eq!(full.topic, "a.b-c_D");
     assert_eq!(full.key.as_deref(), Some("größe/7"));
-    assert!(full.value == Some(bytes));
+    assert_eq!(full.value, Some(bytes));
     assert_eq!(full.header("id"), Some(&*full_id));
     let parent = full.header("traceparent").unwrap();
     assert_eq!(parent.split('-').nth(1), Some(&*trace_id));

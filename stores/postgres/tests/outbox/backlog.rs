@@ -12,7 +12,7 @@ use tokio_postgres::NoTls;
 
 use super::{Fixture, Received, eventually, quick, support};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Runs statements on the tables of the fixture, in one transaction.
 async fn execute(fixture: &Fixture, sql: &str) {

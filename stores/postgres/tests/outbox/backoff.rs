@@ -8,7 +8,7 @@ use tokio::sync::{Semaphore, watch};
 
 use super::{Fixture, Received, a_while, eventually, quick};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Settings under which every retry is an early one, because no backoff expires.
 fn endless_backoff() -> RelayConfig {

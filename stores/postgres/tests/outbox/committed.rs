@@ -94,7 +94,7 @@ async fn message_that_commits_late_is_not_skipped() {
 async fn staging_wakes_the_relay_of_the_same_process() {
     let fixture = Fixture::new().await;
     let received = Received::default();
-    let config = quick().poll_interval(Duration::from_secs(3600));
+    let config = quick().poll_interval(Duration::from_hours(1));
     let _relay = received.accepting(&fixture.outbox, config);
     // Until the relay waits for the whole interval, which takes 20 empty polls.
     for count in 1..=3 {

@@ -13,7 +13,7 @@ use tower::BoxError;
 
 use super::{Fixture, Received, a_while, eventually, quick};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 const WARNING: &str = "a message keeps failing";
 
 async fn reject_bad(delivery: Delivery) -> Result<(), BoxError> {

@@ -115,7 +115,7 @@ async fn invalid_rows_stop_only_themselves() {
     eventually(async || outbox.status().await.unwrap().oldest_waiting().is_none()).await;
     let mut payloads = received.payloads();
     payloads.sort();
-    assert!(payloads == ["a", &large]);
+    assert_eq!(payloads, ["a", &large]);
     assert_eq!(outbox.status().await.unwrap().set_aside(), 6);
     let set_aside = outbox.set_aside(10).await.unwrap();
     assert_eq!(set_aside[0].error(), "a header lacks its name or its value");
@@ -190,7 +190,7 @@ async fn outage_right_after_a_delivery_dead_letters_no_message() {
         let left = Arc::clone(&accepts);
         let config = quick().concurrency(claimed.try_into().unwrap());
         let _relay = received.relay(&fixture.outbox, config, move |_| {
-            let taken = left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+            let taken = left.try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
             async move { taken.map(drop).map_err(|_| "down".into()) }
         });
         eventually(async || fixture.count("messages", "attempts > 21").await > 0).await;

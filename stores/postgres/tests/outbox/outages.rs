@@ -12,7 +12,7 @@ use tower::{BoxError, service_fn};
 
 use super::{Fixture, Received, a_while, eventually, quick};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 #[tokio::test]
 async fn first_delivery_after_an_outage_ends_the_backoff() {

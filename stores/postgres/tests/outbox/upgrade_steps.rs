@@ -22,7 +22,7 @@ const SET_ASIDE: &str = "state = 2";
 
 /// Returns settings with which only the test ends a lease.
 fn patient() -> RelayConfig {
-    quick().lease(Duration::from_secs(3600))
+    quick().lease(Duration::from_hours(1))
 }
 
 fn skipping_with_step() -> RelayConfig {

@@ -60,7 +60,7 @@ impl Run {
         while !self.is_over.load(SeqCst) {
             let number = self.started.fetch_add(1, SeqCst);
             let (key, called) = ((number / PER_KEY).to_string(), self.step());
-            let record = if rng.bits() % 2 == 0 {
+            let record = if rng.bits().is_multiple_of(2) {
                 let value = register.read(&key).await.ok();
                 let value = value.map(|value| value.map(|v| serde_json::from_slice(&v).unwrap()));
                 value.map(|value| (called, Some(self.step()), Event::Read(value)))

@@ -51,7 +51,7 @@ async fn write_and_read(configure: fn(Database) -> Database) {
     let (pool, admin) = (postgres.pool(), postgres.pool().get().await.unwrap());
     let database = configure(Database::new(pool.clone()));
     let log = PostgresLog::new(&database);
-    let lease = SagaConfig::default().lease(Duration::from_secs(3600));
+    let lease = SagaConfig::default().lease(Duration::from_hours(1));
     let sagas = Runner::new(empty(), log.clone(), lease).unwrap();
     let process = tokio::spawn(sagas.clone().run(pending()));
     let next = "SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint";
@@ -88,7 +88,7 @@ async fn write_and_read(configure: fn(Database) -> Database) {
     }
     let removed = log.clean_up("checkout", Duration::ZERO, 10).await;
     assert_eq!(removed.unwrap(), 10);
-    let (bank, day) = (Barrier::new(&database, "bank"), Duration::from_secs(86_400));
+    let (bank, day) = (Barrier::new(&database, "bank"), Duration::from_hours(24));
     assert_eq!(bank.unwrap().remove_older_than(day).await.unwrap(), 1);
 
     // A connection reports its counts when it ends. The log may have one beside the pool.

@@ -18,7 +18,7 @@ use tower::{BoxError, service_fn};
 use super::support::{Pooler, pool};
 use super::{LEVELS, config, count, empty, eventually, server, spawn, sqlx_pool};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// Returns a log whose next claim polls first.
 async fn idle_log(pool: impl Driver) -> PostgresLog {
@@ -55,7 +55,7 @@ async fn poll_finds_work_at_each_isolation_and_leaves_no_setting() {
     }
     // The name is a literal in the poll's SQL.
     let odd = log.claim("it's \\ $1 mainstay.sagas", 1, HOUR, 1).await;
-    assert!(odd.unwrap().is_empty());
+    assert_eq!(odd.unwrap(), [] as [mainstay_saga::log::Record; 0]);
 }
 
 #[tokio::test]

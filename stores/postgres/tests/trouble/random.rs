@@ -102,12 +102,11 @@ where
                 Ok(response) => return response,
                 Err(error) => error,
             };
-            if let Some(Error::AlreadyFinished) = error.downcast_ref() {
-                if let Ok(Some(Stored::Record(it))) = replica.keys.stored(execution.claim()).await {
-                    let replay =
-                        Capture::<Response, BoxError>::replay(&RecordResponse::default(), it);
-                    return replay.unwrap().into_response();
-                }
+            if let Some(Error::AlreadyFinished) = error.downcast_ref()
+                && let Ok(Some(Stored::Record(it))) = replica.keys.stored(execution.claim()).await
+            {
+                let replay = Capture::<Response, BoxError>::replay(&RecordResponse::default(), it);
+                return replay.unwrap().into_response();
             }
             sleep(Duration::from_millis(20)).await;
         }

@@ -24,7 +24,7 @@ tokio::task_local! {
     static TENANT: usize;
 }
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// A database for each tenant. A task without a tenant gets the first.
 #[derive(Clone)]

@@ -44,17 +44,17 @@ const WORKERS: u32 = 3;
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
-    if let [role, id, resource, folder, ports @ ..] = &arguments[..] {
-        if role == "worker" {
-            let ports: Result<_, _> = ports.iter().map(|port| port.parse()).collect();
-            return worker::run(Start {
-                id: id.parse()?,
-                ports: ports?,
-                resource: resource.parse()?,
-                folder: folder.into(),
-            })
-            .await;
-        }
+    if let [role, id, resource, folder, ports @ ..] = &arguments[..]
+        && role == "worker"
+    {
+        let ports: Result<_, _> = ports.iter().map(|port| port.parse()).collect();
+        return worker::run(Start {
+            id: id.parse()?,
+            ports: ports?,
+            resource: resource.parse()?,
+            folder: folder.into(),
+        })
+        .await;
     }
     let rounds = arguments.iter().position(|argument| argument == "--rounds");
     let rounds = match rounds.and_then(|at| arguments.get(at + 1)) {

@@ -84,7 +84,7 @@ impl Caller {
                     let (one, other) = tokio::join!(one, other);
                     one || other
                 }
-                _ => self.call(nonce, drawn % 3 == 0, None).await,
+                _ => self.call(nonce, drawn.is_multiple_of(3), None).await,
             };
             if has_failed {
                 sleep(PAUSE).await;

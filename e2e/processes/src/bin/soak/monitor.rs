@@ -163,7 +163,7 @@ impl ResourceMonitor {
                 self.warm_up.stored_kib = self.warm_up.stored_kib.max(stored_kib);
             }
         }
-        if self.samples % SAMPLES == 0 && self.samples > 0 {
+        if self.samples.is_multiple_of(SAMPLES) && self.samples > 0 {
             let (requests, faults) = (counters.requests(), counters.faults());
             println!(
                 "{:4} s {:6} requests {:5} faults {} wrong | {:5} tasks {:4} fds {:6} KiB | in flight {:2} + {:2}, executing {:2}, keys {:6}, circuit {}",

@@ -58,7 +58,7 @@ async fn order_is_paid_only_after_the_banks_response() {
     assert_eq!(till.buy("ann", "tea").await, 503);
     till.bank.set(Reply::Sent);
     assert_eq!(till.buy("ann", "milk").await, 422);
-    assert!(till.paid_items().await.is_empty());
+    assert_eq!(till.paid_items().await, [] as [String; 0]);
 
     assert_eq!(till.buy("ann", "tea").await, 201);
     assert_eq!(till.bank.charges(), [TEA]);

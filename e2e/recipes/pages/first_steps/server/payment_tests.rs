@@ -50,7 +50,7 @@ async fn paid_order_is_not_charged_after_both_keys_expire() {
     let response = response_to(&app, "tea").await;
     assert_eq!(response.status(), 201);
     assert!(!response.headers().contains_key("idempotency-replayed"));
-    assert!(bank.charges().is_empty());
+    assert_eq!(bank.charges(), [] as [u64; 0]);
 }
 
 #[tokio::test]
@@ -86,7 +86,7 @@ async fn order_without_a_key_gets_400() {
     let request = Request::post("/orders").header("authorization", TOKEN);
     let response = send(&app, request.body(Body::from("tea")).unwrap()).await;
     assert_eq!(response.status(), 400);
-    assert!(bank.charges().is_empty());
+    assert_eq!(bank.charges(), [] as [u64; 0]);
 }
 
 #[tokio::test]

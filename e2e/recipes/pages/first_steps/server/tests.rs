@@ -73,7 +73,7 @@ async fn review_runs_once_and_shares_its_keys_with_the_orders() {
     }
     assert_eq!(log.count("reviewed tea"), 1);
     assert_eq!(buy(&app, "/orders", TOKEN).await, 422);
-    assert!(bank.charges().is_empty());
+    assert_eq!(bank.charges(), [] as [u64; 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -35,7 +35,7 @@ async fn declined_charge_is_replayed() {
         assert_eq!(charge(&app, "/charges", cents).await, (402, false));
         assert_eq!(charge(&app, "/charges", cents).await, (402, true));
     }
-    assert!(PRINTED.take().is_empty());
+    assert_eq!(PRINTED.take(), [] as [String; 0]);
 }
 
 #[tokio::test(start_paused = true)]

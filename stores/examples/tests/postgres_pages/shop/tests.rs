@@ -130,7 +130,7 @@ async fn retry_completes_after_a_crash_before_the_charge() {
     let world = World::new(Reply::Sent).await;
     let saved = world.wait_for_row("SELECT FROM orders");
     world.crash(HANGS_AFTER_SAVING, "/orders", saved).await;
-    assert!(world.bank.charges().is_empty());
+    assert_eq!(world.bank.charges(), [] as [u64; 0]);
     world.assert_retry_completes().await;
 }
 

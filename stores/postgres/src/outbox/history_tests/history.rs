@@ -103,7 +103,7 @@ impl History {
         // Bad messages come in groups, as those of one broken tenant do.
         let mut at = Duration::ZERO;
         for number in 0..pick(rng, &[0, 1, 2, 8, 8]) {
-            if number == 0 || rng.bits() % 5 == 0 {
+            if number == 0 || rng.bits().is_multiple_of(5) {
                 let in_traffic = pick(rng, &messages).0;
                 // Their attempts are still frequent when the outage ends.
                 let before_end = rng.duration(SECOND..=30 * SECOND);
@@ -144,7 +144,7 @@ impl History {
 
 impl Outage {
     pub(super) fn affects(&self, message: usize, now: Duration) -> bool {
-        self.period.contains(&now) && (!self.is_partial || message % 3 == 0)
+        self.period.contains(&now) && (!self.is_partial || message.is_multiple_of(3))
     }
 
     fn length(&self) -> Duration {
@@ -191,7 +191,7 @@ fn add_traffic(rng: &Rng, messages: &mut Vec<(Duration, Kind)>, start: Duration)
     let mut now = start;
     for _ in 0..count {
         now += rng.duration(Duration::ZERO..=longest_gap);
-        let is_flaky = rng.bits() % 10 == 0;
+        let is_flaky = rng.bits().is_multiple_of(10);
         messages.push((now, if is_flaky { Kind::Flaky } else { Kind::Healthy }));
     }
     let longest_quiet = pick(rng, &[SECOND, SECOND, MINUTE, 30 * MINUTE, 150 * MINUTE]);

@@ -21,7 +21,7 @@ use run::Attempt;
 /// The default settings, as the docs state them.
 const CONCURRENCY: u32 = 32;
 const MAX_DELAY: Duration = Duration::from_secs(300);
-const LONGEST_WAIT: Duration = Duration::from_secs(3600);
+const LONGEST_WAIT: Duration = Duration::from_hours(1);
 const LONGEST_DELIVERY: Duration = Duration::from_secs(15);
 
 /// O1.
