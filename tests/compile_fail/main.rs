@@ -24,9 +24,7 @@ mod hints;
 mod rustc;
 
 /// Correct programs that only a limit of rustc rejects. A later compiler may accept them.
-const LIMITS_OF_RUSTC: [&str; 2] = [
-    // It compiles once `Infallible` is an alias of `!`.
-    "endless_closure",
+const LIMITS_OF_RUSTC: [&str; 1] = [
     // It compiles once rustc keeps the lifetimes inside of a future.
     "spawned_oneshot",
 ];

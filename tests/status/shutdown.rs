@@ -297,6 +297,24 @@ async fn leader_releases_its_lease_before_the_end() {
     std::fs::remove_dir_all(folder).unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn leaders_job_may_be_a_closure_that_loops_forever() {
+    use mainstay::coordination::{CampaignError, LeaderElection};
+
+    let election = LeaderElection::in_process("endless closure").unwrap();
+    let shutdown = Shutdown::on(sleep(10 * SECOND), ShutdownConfig::default()).unwrap();
+    let shutdown = shutdown.leader(&election, async |_term| {
+        loop {
+            sleep(SECOND).await;
+        }
+    });
+    shutdown.run().await.unwrap();
+    assert_eq!(
+        election.campaign().await.err(),
+        Some(CampaignError::Stopped)
+    );
+}
+
 /// A client of a real server leaves during a payment. The bank responds after the server has ended.
 async fn payment_outlives_its_server(serve: fn(TcpListener, Router, Stop) -> Serving, h2: bool) {
     let (registry, log) = (Registry::new(), Log::new());

@@ -1,7 +1,5 @@
 use mainstay::Outcome;
-use mainstay::coordination::LeaderElection;
 use mainstay::http::ByStatus;
-use mainstay::shutdown::Shutdown;
 use mainstay::stack::{ClientStack, Stack};
 
 fn by_reqwest(_: Result<&reqwest::Response, &reqwest::Error>) -> Outcome {
@@ -31,10 +29,6 @@ fn optional_trace(is_traced: bool) {
     if is_traced {
         stack = stack.trace();
     }
-}
-
-fn endless_closure(shutdown: Shutdown, election: &LeaderElection) {
-    shutdown.leader(election, async |_term| loop {});
 }
 
 fn main() {}
