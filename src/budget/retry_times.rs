@@ -10,7 +10,7 @@ use std::time::Duration;
 const BATCH_MIN: u16 = 16;
 /// A batch ends no earlier than this many slots after its first retry, so that it spans a whole
 /// slot. A brief stall then delays only a part of it.
-const BATCH_SLOTS: u64 = 2;
+const BATCH_SLOTS: u16 = 2;
 /// A queue has formed once it adds as much time as a usual retry takes.
 const QUEUE_FACTOR: f32 = 2.0;
 
@@ -18,7 +18,8 @@ const QUEUE_FACTOR: f32 = 2.0;
 /// because each key of a `PerKeyLayer` has a budget.
 #[derive(Debug, Default)]
 pub(super) struct RetryTimes {
-    first_slot: u64,
+    /// The slots that have begun since the batch's first retry.
+    slots: u16,
     count: u16,
     mean: f32,
     fastest: f32,
@@ -27,18 +28,25 @@ pub(super) struct RetryTimes {
 }
 
 impl RetryTimes {
-    /// Records a retry that has succeeded in `slot`. `took` includes its backoff. Returns true if
-    /// it completes a batch that shows a queue.
-    pub(super) fn record(&mut self, took: Duration, slot: u64) -> bool {
+    /// Records that the window has moved on by `slots`.
+    pub(super) fn advance(&mut self, slots: u64) {
+        self.slots = self
+            .slots
+            .saturating_add(slots.try_into().unwrap_or(u16::MAX));
+    }
+
+    /// Records a retry that has succeeded. `took` includes its backoff. Returns true if it
+    /// completes a batch that shows a queue.
+    pub(super) fn record(&mut self, took: Duration) -> bool {
         let took = took.as_secs_f32();
         if self.count == 0 {
-            self.first_slot = slot;
+            self.slots = 0;
             self.fastest = took;
         }
         self.count = self.count.saturating_add(1);
         self.mean += (took - self.mean) / f32::from(self.count);
         self.fastest = self.fastest.min(took);
-        if self.count < BATCH_MIN || slot < self.first_slot.saturating_add(BATCH_SLOTS) {
+        if self.count < BATCH_MIN || self.slots < BATCH_SLOTS {
             return false;
         }
         self.count = 0;
@@ -57,8 +65,11 @@ mod tests {
     /// they show a queue.
     fn shows_queue(millis: impl IntoIterator<Item = u64>, per_slot: u64) -> bool {
         let mut times = RetryTimes::default();
-        let mut retries = millis.into_iter().zip(0..);
-        retries.any(|(took, number)| times.record(Duration::from_millis(took), number / per_slot))
+        let mut retries = millis.into_iter().zip(0_u64..);
+        retries.any(|(took, number)| {
+            times.advance(number.is_multiple_of(per_slot).into());
+            times.record(Duration::from_millis(took))
+        })
     }
 
     #[test]

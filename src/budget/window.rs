@@ -119,7 +119,7 @@ impl Window {
             let slot = self.slot_mut(slot);
             slot.succeeded = slot.succeeded.saturating_add(1);
         }
-        if self.retry_times.record(took, self.current) {
+        if self.retry_times.record(took) {
             self.record_congestion();
         }
     }
@@ -254,6 +254,7 @@ impl Window {
             }
             *self.slot_mut(slot) = Slot::default();
         }
+        self.retry_times.advance(steps);
         self.current = self.current.max(to);
     }
 
