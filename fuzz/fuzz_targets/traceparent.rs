@@ -32,7 +32,7 @@ impl Carrier for Message {
 
 /// A simple implementation of the grammar.
 fn is_valid(value: &[u8]) -> bool {
-    let is_space = |byte: &u8| [b' ', b'\t'].contains(byte);
+    let is_space = |byte: &u8| b" \t".contains(byte);
     let Some(first) = value.iter().position(|byte| !is_space(byte)) else {
         return false;
     };
@@ -72,7 +72,7 @@ fuzz_target!(|input: &[u8]| {
     assert_eq!(&written[..3], b"00-");
     let first = input
         .iter()
-        .position(|byte| ![b' ', b'\t'].contains(byte))
+        .position(|byte| !b" \t".contains(byte))
         .unwrap();
     assert_eq!(written[3..53], input[first..][3..53]);
     assert_eq!(context.to_string().as_bytes(), written);
