@@ -29,7 +29,10 @@ mod once {
 
     pub(super) async fn pod(client: kube::Client) -> bool {
         let election = mainstay_kubernetes::election("once", client).unwrap();
-        let job = tokio::time::sleep(Duration::from_millis(1500));
+        let job = async {
+            tokio::time::sleep(Duration::from_millis(1500)).await;
+            Ok(())
+        };
         let output = run_once(election, Duration::from_secs(25), job).await;
         output.unwrap().is_some()
     }
