@@ -22,6 +22,7 @@ impl AlwaysGrants {
     }
 }
 
+#[expect(clippy::unused_async_trait_impl, reason = "runs only when polled")]
 impl LeaseStore for AlwaysGrants {
     const SAFETY: Safety = Safety::Advisory;
 
