@@ -187,7 +187,7 @@ def pin_lowest(folder: Path, features: dict[str, list[str]], unpacked: dict[str,
     if "mainstay-kubernetes" in features:
         lines += 'k8s-openapi = { version = "0.29", features = ["earliest"] }\n'
     for name, enabled in features.items():
-        lines += f'{name} = {{ version = "0.4", default-features = false, features = {json.dumps(enabled)} }}\n'
+        lines += f'{name} = {{ version = "0.5", default-features = false, features = {json.dumps(enabled)} }}\n'
     write_package(folder, lines, unpacked)
     cargo(folder, "generate-lockfile", "-Zminimal-versions", RUSTC_BOOTSTRAP="1")
     metadata = json.loads(cargo(folder, "metadata", "--format-version", "1"))
