@@ -8,14 +8,39 @@ use tower::BoxError;
 use crate::telemetry::Cause;
 use crate::value::Name;
 
-/// A shutdown had to abort work, or one of its tasks failed. The source is the first failure.
+/// A shutdown had to abort work or to give up on a key, or one of its tasks failed. The source is
+/// the first failure.
 pub struct ShutdownError {
-    pub(super) failed: Vec<(Name, BoxError)>,
-    pub(super) cut: Vec<Name>,
-    pub(super) cut_handlers: Vec<(Name, u32)>,
+    failed: Vec<(Name, BoxError)>,
+    cut: Vec<Name>,
+    cut_work: Vec<CutWork>,
+    /// The sum for each entry of `cut_work`.
+    cut_handlers: Vec<(Name, u32)>,
+}
+
+/// The requests of one stack or idempotency layer that had not ended in time.
+pub(super) struct CutWork {
+    pub(super) name: Name,
+    pub(super) handlers: u32,
+    /// The keys that were being claimed or released, and have no running handler.
+    pub(super) keys: u32,
 }
 
 impl ShutdownError {
+    pub(super) fn new(
+        failed: Vec<(Name, BoxError)>,
+        cut: Vec<Name>,
+        cut_work: Vec<CutWork>,
+    ) -> Self {
+        let sum = |it: &CutWork| (it.name.clone(), it.handlers.saturating_add(it.keys));
+        Self {
+            failed,
+            cut,
+            cut_handlers: cut_work.iter().map(sum).collect(),
+            cut_work,
+        }
+    }
+
     /// Returns the tasks that failed or panicked, with their errors.
     pub fn failed(&self) -> &[(Name, BoxError)] {
         &self.failed
@@ -27,8 +52,9 @@ impl ShutdownError {
         &self.cut
     }
 
-    /// Returns each stack or layer whose requests with an idempotency key had not ended in time,
-    /// with the number of those requests. Their outcome is unknown.
+    /// Returns each stack or layer whose idempotency keys may stay claimed, with the number of
+    /// those keys. Either the key's handler was cut, or the store has not accepted its result or
+    /// its release. With `at_most_once`, a retry then gets `outcome_unknown`, even if nothing ran.
     pub fn cut_handlers(&self) -> &[(Name, u32)] {
         &self.cut_handlers
     }
@@ -61,10 +87,16 @@ impl fmt::Display for ShutdownError {
             }
         });
         let cut = self.cut.iter().map(|name| format!("{name} was cut"));
-        let handlers = self.cut_handlers.iter();
-        let handlers =
-            handlers.map(|(name, count)| format!("keyed handlers of {name} were cut: {count}"));
-        let all: Vec<_> = failed.chain(cut).chain(handlers).collect();
+        let mut all: Vec<_> = failed.chain(cut).collect();
+        for work in &self.cut_work {
+            let name = &work.name;
+            if let count @ 1.. = work.handlers {
+                all.push(format!("keyed handlers of {name} were cut: {count}"));
+            }
+            if let count @ 1.. = work.keys {
+                all.push(format!("keys of {name} were not released: {count}"));
+            }
+        }
         write!(f, "the shutdown was not clean: {}", all.join(", "))
     }
 }
