@@ -62,7 +62,7 @@ impl RejectReason {
         self.with_cause(Some(cause))
     }
 
-    pub(super) const fn with_particulars(mut self, particulars: Particulars) -> Self {
+    pub(super) fn with_particulars(mut self, particulars: Particulars) -> Self {
         self.particulars = particulars;
         self
     }
@@ -120,7 +120,7 @@ impl RejectReason {
         self,
         call_guard: &mut CallGuard<Shared<T>, R>,
     ) -> Rejection {
-        let explain = |shared: &Shared<T>| shared.explain_rejection(self.kind, self.particulars);
+        let explain = |shared: &Shared<T>| shared.explain_rejection(self.kind, &self.particulars);
         let mut rejection = call_guard.reject_with(self.kind, self.executed, explain);
         if self.has_retry_hint {
             rejection = rejection.with_retry_after(RETRY_AFTER);
