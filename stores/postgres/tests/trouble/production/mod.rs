@@ -65,6 +65,35 @@ async fn order_is_charged_once_after_a_statement_timeout() {
     .await;
 }
 
+#[tokio::test]
+async fn order_is_charged_once_after_a_deadlock() {
+    let postgres = Postgres::start().await;
+    join_all(DRIVERS.map(async |driver| {
+        let shop = Shop::open(postgres.server.address(), driver, "deadlock", 0).await;
+        shop.block_queries().await;
+        let (response, ()) = tokio::join!(shop.handler_response(0), shop.deadlock_blocked_charge());
+        assert_eq!(response, "503", "{driver}");
+        let clients = shop.pay(0..1, AT_ONCE);
+        shop.assert_one_charge_each(clients, 1).await;
+    }))
+    .await;
+}
+
+#[tokio::test]
+async fn order_is_charged_once_after_a_lost_connection() {
+    let postgres = Postgres::start().await;
+    join_all(DRIVERS.map(async |driver| {
+        let shop = Shop::open(postgres.server.address(), driver, "lost", 0).await;
+        shop.block_queries().await;
+        let disconnect = shop.disconnect_blocked_charge();
+        let (response, ()) = tokio::join!(shop.handler_response(0), disconnect);
+        assert_eq!(response, "503", "{driver}");
+        let clients = shop.pay(0..1, AT_ONCE);
+        shop.assert_one_charge_each(clients, 1).await;
+    }))
+    .await;
+}
+
 /// A commit that waits for a standby cannot roll back, so a released key would charge twice.
 #[tokio::test]
 async fn interrupted_commit_keeps_its_key() {

@@ -22,6 +22,7 @@ const TABLES: &str = "
 CREATE TABLE delays AS SELECT * FROM (VALUES ('batch', 0.5), ('charge', 0)) AS t (query, seconds);
 CREATE FUNCTION work(text) RETURNS boolean LANGUAGE sql AS $$
     SELECT pg_advisory_xact_lock_shared(1);
+    SELECT pg_advisory_xact_lock_shared(2);
     SELECT pg_sleep(seconds * (0.7 + 0.6 * random())) FROM delays WHERE query = $1;
     SELECT true
 $$;
@@ -111,6 +112,27 @@ impl Shop {
 
     pub(super) async fn execute(&self, sql: &str) {
         self.admin.batch_execute(sql).await.unwrap();
+    }
+
+    /// Makes the next charge the victim of a deadlock. Call [`Self::block_queries`] first.
+    pub(super) async fn deadlock_blocked_charge(&self) {
+        eventually(async || count(&self.admin, BLOCKED).await == 1).await;
+        // The charge holds the table, and goes on to wait for lock 2. Only its session looks for
+        // the deadlock.
+        self.execute(
+            "BEGIN; SET LOCAL deadlock_timeout = '1h'; SELECT pg_advisory_xact_lock(2);
+             SELECT pg_advisory_unlock(1); LOCK TABLE charges; COMMIT",
+        )
+        .await;
+    }
+
+    /// Ends the connection of the next charge. Call [`Self::block_queries`] first.
+    pub(super) async fn disconnect_blocked_charge(&self) {
+        eventually(async || count(&self.admin, BLOCKED).await == 1).await;
+        self.execute(&format!("SELECT pg_terminate_backend(pid) FROM {BLOCKED}"))
+            .await;
+        eventually(async || count(&self.admin, BLOCKED).await == 0).await;
+        self.unblock_queries().await;
     }
 
     /// Calls a function such as `pg_cancel_backend` for a commit, once it waits for a standby.
