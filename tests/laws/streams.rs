@@ -11,6 +11,7 @@ pub(crate) enum Stream {
     Callers,
     Periods,
     Results,
+    Workers,
 }
 
 impl Stream {
