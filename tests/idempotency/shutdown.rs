@@ -12,7 +12,7 @@ use mainstay::idempotency::{IdempotencyConfig, RunOnce};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::Registry;
 use mainstay::{Deadline, Kind};
-use test_support::{MS, SECOND, rejection};
+use test_support::{MS, SECOND, rejection, runtime};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -23,6 +23,9 @@ const CLAIM_TIME: Duration = Duration::from_millis(800);
 const RELEASE_TIME: Duration = Duration::from_millis(500);
 /// The store has the claim at once, or only when it responds.
 const SLOW_CLAIMS: [Fault; 2] = [Fault::SlowReply(CLAIM_TIME), Fault::Delay(CLAIM_TIME)];
+
+/// The ways to end a process.
+const FORMS: [&str; 3] = ["drain", "registered", "not registered"];
 
 type Call = JoinHandle<Option<Result<(), mainstay::Error<&'static str>>>>;
 
@@ -139,20 +142,87 @@ async fn drain_waits_for_a_claim_and_a_release_that_are_resent() {
     assert!(store.entries().is_empty());
 }
 
+/// Ends the process in this form, within `limit`. Returns the number of keys that it reports.
+async fn reported_keys(form: &str, once: &RunOnce<Node>, limit: Duration) -> u32 {
+    let registry = match form {
+        "drain" => return once.handle().drain(Deadline::within(limit)).await,
+        "registered" => registry_of(once),
+        _ => Registry::new(),
+    };
+    let shutdown = Shutdown::on(async {}, ShutdownConfig::default().limit(limit)).unwrap();
+    let error = shutdown.registry(&registry).run().await.unwrap_err();
+    let [(name, count)] = error.cut_handlers() else {
+        panic!("{error:?}")
+    };
+    let text = format!("the shutdown was not clean: keys of {name} were not released: {count}");
+    assert_eq!(error.to_string(), text);
+    *count
+}
+
 /// A consumer that leaves its loop can keep a stream of such calls in scope.
+#[test]
+fn call_that_is_no_longer_polled_is_reported_after_3_s() {
+    for form in FORMS {
+        runtime().block_on(async {
+            let (once, _store) = payments(Fault::SlowReply(5 * MS));
+            let mut call = pin!(once.run("a", async || Ok::<_, &str>(())));
+            assert!(futures::poll!(&mut call).is_pending());
+            let start = Instant::now();
+            assert_eq!(reported_keys(form, &once, 20 * SECOND).await, 1, "{form}");
+            assert_eq!(start.elapsed(), 3 * SECOND, "{form}");
+        });
+    }
+}
+
+#[test]
+fn keys_whose_release_hangs_are_reported() {
+    for form in FORMS {
+        runtime().block_on(async {
+            let store = MapStore::default();
+            let node = store.node();
+            node.always(Op::Claim, Fault::SlowReply(60 * SECOND));
+            node.always(Op::Release, Fault::Delay(60 * SECOND));
+            let config = IdempotencyConfig::at_most_once();
+            let once = RunOnce::single_tenant("payments", config, node).unwrap();
+            pay(&once, "its caller leaves", 50 * MS);
+            pay(&once, "its caller waits", 60 * SECOND);
+            sleep(100 * MS).await;
+            assert_eq!(reported_keys(form, &once, 20 * SECOND).await, 2, "{form}");
+            assert_eq!(store.entries().len(), 2, "{form}");
+        });
+    }
+}
+
+/// The release is repeated after a third of the lease, which is later than the limit.
 #[tokio::test(start_paused = true)]
-async fn call_that_is_no_longer_polled_delays_the_end_by_3_s() {
-    for form in ["drain", "registered", "not registered"] {
-        let (once, _store) = payments(Fault::SlowReply(5 * MS));
-        let mut call = pin!(once.run("a", async || Ok::<_, &str>(())));
-        assert!(futures::poll!(&mut call).is_pending());
-        let start = Instant::now();
-        match form {
-            "drain" => _ = once.handle().drain(Deadline::within(20 * SECOND)).await,
-            "registered" => _ = shut_down(&registry_of(&once)).await,
-            _ => _ = shut_down(&Registry::new()).await,
-        }
-        assert_eq!(start.elapsed(), 3 * SECOND, "{form}");
+async fn key_that_was_released_after_a_fault_is_not_reported() {
+    let (once, store) = payments(Fault::SlowReply(60 * SECOND));
+    pay(&once, "a", 60 * SECOND).await.unwrap();
+    sleep(SECOND).await;
+    assert!(store.entries().is_empty());
+    let start = Instant::now();
+    let shutdown = Shutdown::on(async {}, ShutdownConfig::default().limit(SECOND)).unwrap();
+    shutdown.run().await.unwrap();
+    assert_eq!(once.handle().drain(Deadline::within(SECOND)).await, 0);
+    assert_eq!(
+        start.elapsed(),
+        2 * SECOND,
+        "both wait for the second release"
+    );
+}
+
+/// The caller of one claim has left, so that key has both a claim and a release.
+#[test]
+fn claims_that_outlast_the_limit_are_reported_once_each() {
+    for form in FORMS {
+        runtime().block_on(async {
+            let (once, store) = payments(Fault::SlowReply(CLAIM_TIME));
+            pay(&once, "its caller leaves", 50 * MS);
+            pay(&once, "its caller waits", 60 * SECOND);
+            sleep(100 * MS).await;
+            assert_eq!(reported_keys(form, &once, 200 * MS).await, 2, "{form}");
+            assert_eq!(store.entries().len(), 2, "{form}");
+        });
     }
 }
 
