@@ -14,6 +14,7 @@ mod keyed_handlers;
 mod keyed_routes;
 mod lag;
 mod limits;
+mod nested_key_layers;
 mod notice;
 mod own_body;
 mod own_timeout;
