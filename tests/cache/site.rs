@@ -59,6 +59,7 @@ impl Page {
                     "max-age=3600",
                     "public, max-age=3600",
                     "s-maxage=3600",
+                    "public, max-age=0, stale-while-revalidate=3600",
                     "max-age=0, stale-while-revalidate=3600",
                     "public, max-age=0",
                     "no-cache",

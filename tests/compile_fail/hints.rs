@@ -1,4 +1,5 @@
-//! Our hints in compiler errors: the texts of `on_unimplemented`, and comments that rustc quotes.
+//! Our hints in compiler errors: the texts of `on_unimplemented`, comments that rustc quotes, and
+//! the names of types that begin with `call_`.
 //!
 //! A `.hints` file has the name of each function that fails, and its hints in indented lines below.
 
@@ -12,7 +13,7 @@ const INDENT: &str = "    ";
 /// whatever `src/` has would still pass after a hint is removed.
 pub(crate) struct Ours {
     sources: String,
-    /// The messages, labels and notes of `on_unimplemented`.
+    /// The messages, labels and notes of `on_unimplemented`, and the names of those types.
     attributes: BTreeSet<String>,
 }
 
@@ -20,7 +21,15 @@ impl Ours {
     pub(crate) fn read() -> Self {
         let sources = read_sources(Path::new("src"));
         let attributes = sources.split("#[diagnostic::on_unimplemented(").skip(1);
-        let attributes = attributes.flat_map(strings).collect();
+        let structs = sources
+            .lines()
+            .filter_map(|it| it.strip_prefix("pub struct "));
+        let types =
+            structs.filter_map(|it| it.strip_suffix(';').filter(|_| it.starts_with("call_")));
+        let attributes = attributes
+            .flat_map(strings)
+            .chain(types.map(str::to_owned))
+            .collect();
         Self {
             sources,
             attributes,
