@@ -2,12 +2,12 @@
 
 const CHANGELOG: &str = include_str!("../../CHANGELOG.md");
 
-/// The last column of a row, which has the step.
+/// A step: the last column of a table's row, or an item of the newest version's list.
 #[derive(Clone, Copy)]
 pub(crate) struct Row(&'static str);
 
 impl Row {
-    /// Returns the only row whose first column has `change`.
+    /// Returns the only item that has `change`, or the only row whose first column has it.
     #[track_caller]
     pub(crate) fn of(change: &str) -> Self {
         let rows = CHANGELOG.lines().filter_map(|line| {
@@ -15,7 +15,10 @@ impl Row {
             let (_, last) = line.rsplit_once(" | ")?;
             first.contains(change).then_some(last)
         });
-        let rows: Vec<_> = rows.collect();
+        let upgrade = CHANGELOG.split("\n### ").nth(1).unwrap();
+        let items = upgrade.split("\n- ").skip(1);
+        let items = items.filter_map(|item| item.split("\n\n").next());
+        let rows: Vec<_> = rows.chain(items.filter(|it| it.contains(change))).collect();
         assert_eq!(rows.len(), 1, "rows of the changelog with {change:?}");
         Self(rows[0])
     }

@@ -8,6 +8,7 @@
 mod backend;
 mod budget;
 mod cache;
+mod cache_users;
 mod changelog;
 #[expect(dead_code, reason = "another suite uses the rest")]
 #[path = "../safe_calls/clients.rs"]
@@ -17,6 +18,7 @@ mod functions;
 mod http_calls;
 mod keys;
 mod logs;
+mod nested_layers;
 mod other_suites;
 mod plain_stacks;
 mod servers;

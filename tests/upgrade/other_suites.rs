@@ -16,19 +16,13 @@ fn steps_of_the_cache_have_their_tests() {
     let bypass = "`send_with` bypasses a cache";
     let test = "each_client_of_build_with_has_its_own_responses";
     assert_linked(bypass, "Bind the client with `build_with`", CACHE, test);
-    let test = "scope_lets_send_with_use_the_cache";
-    assert_linked(bypass, "a `scope` is safe too", CACHE, test);
+    let test = "multi_user_lets_send_with_use_the_cache";
+    assert_linked(bypass, "`public` or `multi_user` works too", CACHE, test);
     assert_linked(
         "A GET whose body has an unknown type",
         "Use `Bytes`, `Full` or `BoxBody`",
         CACHE,
         "boxed_body_is_cached_only_if_it_is_empty",
-    );
-    assert_linked(
-        "A cache above `ReqwestService`",
-        "For an unreadable client, set a `scope`",
-        include_str!("../cache/clients.rs"),
-        "service_of_an_unreadable_client_needs_a_scope",
     );
 }
 
@@ -57,4 +51,28 @@ fn step_for_an_own_transport_of_leases_has_its_test() {
     Row::of("`ByCode::of_trailers`").assert_text("use `QuorumLease` with `AcceptorService`");
     let file = include_str!("../coordination/conformance.rs");
     assert!(file.contains("type Quorum = QuorumLease<AcceptorService>;"));
+}
+
+#[test]
+fn steps_for_held_writes_have_their_tests() {
+    let file = include_str!("../safe_calls/held_writes.rs");
+    let test = "hung_writes_in_their_own_stack_cost_no_reads";
+    assert_linked("hung writes can fill", "their own stack", file, test);
+    let test = "write_without_its_tier_waits_for_the_timeout";
+    assert_linked(
+        "If tier 0 has left",
+        "lower the stack's `timeout`",
+        file,
+        test,
+    );
+}
+
+#[test]
+fn step_for_unreleased_keys_has_its_test() {
+    assert_linked(
+        "`Shutdown::run` returns an error",
+        "Drop the calls that you no longer poll",
+        include_str!("../idempotency/shutdown.rs"),
+        "dropping_the_unpolled_call_releases_its_key_at_once",
+    );
 }
