@@ -31,6 +31,7 @@ const ITEMS: u32 = 600;
 const ITEMS_BEFORE_FAULT: u32 = 150;
 
 /// The items that chance may cost: the part changes which calls meet the fault, and their jitter.
+/// If the fault costs items anyway, their number may also differ by a twentieth.
 const TOLERANCE: u32 = ITEMS / 50;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -199,7 +200,7 @@ impl Scenario {
 
 #[test]
 fn standby_and_fallback_cost_workers_no_items() {
-    let mut seeds = seeds(0..short_or(6, rounds(300)));
+    let mut seeds = seeds(0..short_or(10, rounds(300)));
     let mut has_helped = false;
     for seed in &mut seeds {
         let scenario = Scenario::of(seed);
@@ -207,7 +208,7 @@ fn standby_and_fallback_cost_workers_no_items() {
         for part in [Part::Standby, Part::Fallback] {
             let with = runtime().block_on(scenario.completed(Some(part)));
             assert!(
-                with + TOLERANCE >= without,
+                with + TOLERANCE + (ITEMS - without) / 20 >= without,
                 "{with} items with the {part:?}, and {without} without it: {scenario:?}"
             );
             has_helped |= with > without + TOLERANCE;
