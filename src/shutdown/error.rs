@@ -19,6 +19,7 @@ pub struct ShutdownError {
 }
 
 /// The requests of one stack or idempotency layer that had not ended in time.
+#[derive(Debug)]
 pub(super) struct CutWork {
     pub(super) name: Name,
     pub(super) handlers: u32,
@@ -73,6 +74,7 @@ impl fmt::Debug for ShutdownError {
             .field("failed", &failed.collect::<Vec<_>>())
             .field("cut", &self.cut)
             .field("cut_handlers", &self.cut_handlers)
+            .field("cut_work", &self.cut_work)
             .finish()
     }
 }

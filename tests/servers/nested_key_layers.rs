@@ -35,7 +35,7 @@ async fn order(layers: &[Keys]) -> (u16, u32) {
     }
     let request = Request::post("/").header("idempotency-key", "order-7");
     let status = status(&app, request.body(Body::empty()).unwrap()).await;
-    (status.into(), runs.load(Relaxed))
+    (status, runs.load(Relaxed))
 }
 
 #[tokio::test(start_paused = true)]
