@@ -16,6 +16,7 @@ mod clients;
 mod elections;
 mod functions;
 mod http_calls;
+mod jobs;
 mod keys;
 mod logs;
 mod nested_layers;

@@ -8,6 +8,7 @@ mod calls;
 mod degradation;
 mod endpoints;
 mod idempotency;
+mod job_alerts;
 mod limits;
 mod locks;
 mod monitor;

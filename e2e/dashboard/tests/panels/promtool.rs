@@ -23,6 +23,17 @@ pub fn evaluate(scrapes: &[String], query: &str) -> Vec<Sample> {
         "input_series": input_series(scrapes),
         "promql_expr_test": [{"expr": query, "eval_time": format!("{end}s")}],
     }]});
+    let Err(report) = run_test(&test) else {
+        return Vec::new();
+    };
+    let Some((_, result)) = report.split_once("got:") else {
+        panic!("promtool did not evaluate {query}: {report}");
+    };
+    result.split('{').skip(1).map(parse_sample).collect()
+}
+
+/// Runs `promtool test rules`. Returns its report if a test fails.
+pub fn run_test(test: &Value) -> Result<(), String> {
     let mut promtool = Command::new("promtool")
         .args(["test", "rules", "/dev/stdin"])
         .stdin(Stdio::piped())
@@ -34,17 +45,14 @@ pub fn evaluate(scrapes: &[String], query: &str) -> Vec<Sample> {
     input.write_all(test.to_string().as_bytes()).unwrap();
     let output = promtool.wait_with_output().unwrap();
     if output.status.success() {
-        return Vec::new();
+        return Ok(());
     }
-    let report = String::from_utf8(output.stderr).unwrap();
-    let Some((_, result)) = report.split_once("got:") else {
-        panic!("promtool did not evaluate {query}: {report}");
-    };
-    result.split('{').skip(1).map(parse_sample).collect()
+    Err(String::from_utf8(output.stderr).unwrap())
 }
 
-fn input_series(scrapes: &[String]) -> Vec<Value> {
-    let absent = vec!["_"; scrapes.len()];
+/// A series that a scrape lacks is stale, as after a failed scrape.
+pub fn input_series(scrapes: &[String]) -> Vec<Value> {
+    let absent = vec!["stale"; scrapes.len()];
     let mut all = BTreeMap::new();
     for (index, scrape) in scrapes.iter().enumerate() {
         for line in scrape.lines().filter(|line| line.starts_with("mainstay")) {
