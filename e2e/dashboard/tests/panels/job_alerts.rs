@@ -31,6 +31,7 @@ struct Case {
 
 impl Case {
     /// Returns one scrape for each minute since the Unix epoch, where promtool's time begins.
+    #[expect(clippy::disallowed_methods, reason = "the gauge has a Unix time")]
     async fn scrapes(&self) -> Vec<String> {
         let (began, store) = (Instant::now(), MemoryStore::default());
         let real_start = UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
