@@ -65,6 +65,19 @@ async fn changed_schedule_runs_each_day_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn other_white_space_is_the_same_job() {
+    let lives = [(TWO, 2., 3.), (" 0\t2  * * *\r\n", 51., 52.)];
+    assert_eq!(outcome(&lives).await, (vec![2, 26, 50], 0));
+}
+
+/// A stated limit.
+#[tokio::test(start_paused = true)]
+async fn new_job_runs_the_time_at_which_it_waited_for_the_lease() {
+    let lives = [(TWO, 2., 39.), (THREE, 15., 40.)];
+    assert_eq!(outcome(&lives).await, (vec![2, 26, 27], 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn old_and_new_replicas_that_lead_in_turn_repeat_no_day() {
     let mixed = [(TWO, 2., 15.05), (THREE, 15., 15.1), (TWO, 15.08, 15.15)];
     for (last, second_run) in [(THREE, 27), (TWO, 26)] {
