@@ -132,13 +132,17 @@ impl Shutdown {
         let stop = self.begun.1.clone();
         self.server(election.name().clone(), |_| async move {
             let current_run = crate::schedule::CurrentRun::default();
-            let (job, stop, current_run) = (&job, &stop, &current_run);
-            let work = move |term: Term| {
-                let run = run.clone();
-                let run = move |due| run.clone()(due, term.token());
-                job.work(current_run, || stop.is_requested(), run)
+            let work = {
+                let job = &job;
+                let current_run = &current_run;
+                let is_stopping = || stop.is_requested();
+                move |term: Term| {
+                    let run = run.clone();
+                    let run_once = move |due| run.clone()(due, term.token());
+                    job.work(current_run, is_stopping, run_once)
+                }
             };
-            lead(&election, stop, current_run.ended(), work).await
+            lead(&election, &stop, current_run.ended(), work).await
         })
     }
 
