@@ -112,6 +112,16 @@ async fn rollback_repeats_the_days_between() {
 
 /// A stated limit.
 #[tokio::test(start_paused = true)]
+async fn rollback_with_latest_only_repeats_the_current_day() {
+    let service = Service::new(Duration::ZERO);
+    for life in [(TWO, 2., 3.), (THREE, 50., 52.), (TWO, 63., 64.)] {
+        deploy(&service, life).await;
+    }
+    assert_eq!(service.outcome(), (vec![2, 51, 50], 2));
+}
+
+/// A stated limit.
+#[tokio::test(start_paused = true)]
 async fn edited_expression_abandons_the_open_periods() {
     let lives = [(TWO, 2., 3.), (THREE, 87., 88.)];
     assert_eq!(outcome(&lives).await, (vec![2], 1));
