@@ -8,9 +8,10 @@ use pin_project::pin_project;
 use tower::Service;
 
 use crate::classify::{Classify, Outcome};
-use crate::context::{DropCause, TriedEndpoints, enter_deadline};
+use crate::context::enter_deadline;
 use crate::error::{Kind, Rejection, StackError, boxed_rejection};
 use crate::replay::Replay;
+use crate::signal::{DropCause, TriedEndpoints};
 use crate::time::{self, Instant, Timer};
 
 use super::policy::{is_final, rank};

@@ -4,8 +4,8 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use crate::context::CallerKey;
 use crate::error::Kind;
+use crate::signal::CallerKey;
 use crate::sync::{Lock, Toggle};
 use crate::telemetry::{Counter, Labels, would_have_rejected};
 use crate::time::{self, Instant};

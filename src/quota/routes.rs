@@ -6,8 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::context::RouteParts;
-
 /// The number of prefixes of a route: the host, the first six path segments, and the method.
 const PREFIXES_PER_ROUTE: usize = 8;
 /// The table is cleared when one more route could exceed this number of prefixes.
@@ -29,7 +27,7 @@ struct Prefix {
 }
 
 impl Route {
-    pub(super) fn new(RouteParts { host, path, method }: RouteParts<'_>) -> Self {
+    pub(super) fn new([host, path, method]: [&str; 3]) -> Self {
         let mut segments = path.split('/').skip(1);
         let mut hash = 0x811c_9dc5_u32;
         Self(std::array::from_fn(|level| {
@@ -76,11 +74,7 @@ mod tests {
     use super::*;
 
     fn get(path: &str) -> Route {
-        Route::new(RouteParts {
-            host: "api",
-            path,
-            method: "GET",
-        })
+        Route::new(["api", path, "GET"])
     }
 
     #[test]

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
-use crate::context::{CallerKey, Deadline, InScope, TraceContext};
+use crate::context::{Deadline, InScope, TraceContext};
 use crate::error::Kind;
+use crate::signal::CallerKey;
 use crate::telemetry::CallSpan;
 use crate::time::Instant;
 

@@ -5,11 +5,13 @@ use std::task::{Context, Poll};
 
 use tower::Service;
 
-use crate::context::{Ambient, CallContext, Caller, CallerKey, Deadline, Entered};
+use crate::context::{Ambient, CallContext, Deadline};
 use crate::error::{Executed, Kind, StackError};
 use crate::layer::Admission;
+use crate::signal::{Caller, CallerKey};
 use crate::sync::ShardedArc;
 use crate::telemetry::CallGuard;
+use crate::thread_local::Entered;
 use crate::time;
 
 use super::dry_run::DryRunCall;

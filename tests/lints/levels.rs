@@ -27,6 +27,7 @@ const LEVELS: &[(&str, Level)] = &[
     ("log", Level::Core),
     ("replay", Level::Core),
     ("settings", Level::Core),
+    ("signal", Level::Core),
     ("sync", Level::Core),
     ("telemetry", Level::Core),
     ("thread_local", Level::Core),

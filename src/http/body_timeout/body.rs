@@ -8,7 +8,7 @@ use http_body::{Body, Frame, SizeHint};
 use pin_project::pin_project;
 use tower::BoxError;
 
-use crate::context::BodyReport;
+use crate::signal::BodyReport;
 use crate::telemetry::CallGuard;
 use crate::value::Name;
 

@@ -1,6 +1,6 @@
 //! Keeps the hung handlers of one tenant from using up a limit for all others.
 
-use crate::context::CallerKey;
+use crate::signal::CallerKey;
 use crate::time::Instant;
 
 /// The origin of a call. Either key may be the finer one: all guests can share a scope, and one

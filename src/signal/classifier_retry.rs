@@ -1,11 +1,8 @@
 //! Carries the status of an error from our classifiers to the retry layer.
 
 use std::cell::Cell;
-use std::error::Error as StdError;
 
-use crate::context::{CurrentValue, Entered};
-
-use super::clients::raised_status;
+use crate::thread_local::{CurrentValue, Entered};
 
 thread_local! {
     static SEEN: Cell<Option<RaisedStatus>> = const { Cell::new(None) };
@@ -27,9 +24,9 @@ impl RaisedStatus {
     }
 
     /// Reports the status of a client's error, if a retry layer is classifying it.
-    pub(super) fn report(error: &(dyn StdError + 'static)) {
+    pub(crate) fn report(status: impl FnOnce() -> Option<u16>) {
         if SEEN.get().is_some() {
-            SEEN.set(Some(Self(raised_status(error))));
+            SEEN.set(Some(Self(status())));
         }
     }
 }

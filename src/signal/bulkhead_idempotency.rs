@@ -3,9 +3,9 @@
 use std::cell::Cell;
 
 use crate::sync::Toggle;
-use crate::thread_local::with;
+use crate::thread_local::{CurrentValue, with};
 
-use super::{CallerKey, CurrentValue};
+use super::CallerKey;
 
 thread_local! {
     static SHARES: Cell<Option<Shares>> = const { Cell::new(None) };

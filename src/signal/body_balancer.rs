@@ -11,7 +11,7 @@ pub(crate) trait BodyListener: Send + Sync {
 
 /// An extension of a response whose headers were classified as a success. The first layer that
 /// wraps the body takes it, so the balancer needs no body type of its own.
-pub struct BodyReport {
+pub(crate) struct BodyReport {
     listener: Arc<dyn BodyListener>,
     attempt: (u32, u32),
     /// The balancer counts the strong references as the open streams of the endpoint.

@@ -3,9 +3,9 @@
 use std::cell::Cell;
 use std::fmt;
 
-use crate::thread_local::with;
+use crate::thread_local::{CurrentValue, Entered, with};
 
-use super::{CurrentValue, Entered, WriteKey};
+use super::WriteKey;
 
 thread_local! {
     static QUERY: Cell<Option<KeyQuery>> = const { Cell::new(None) };

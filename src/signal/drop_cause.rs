@@ -4,8 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use crate::error::{Kind, Rejection};
-
-use super::{CurrentValue, Entered};
+use crate::thread_local::{CurrentValue, Entered};
 
 thread_local! {
     static DROP_CAUSE: Cell<Option<DropCause>> = const { Cell::new(None) };
@@ -50,16 +49,5 @@ impl DropCause {
 impl CurrentValue for DropCause {
     fn with<T>(then: impl FnOnce(&Cell<Option<Self>>) -> T) -> T {
         DROP_CAUSE.with(then)
-    }
-}
-
-/// Returns the time for which a call has run, while a timeout layer drops the call's future.
-///
-/// The destructor of an inner layer's future can use it to distinguish a timeout from a caller that
-/// stopped waiting.
-pub fn expired_after() -> Option<Duration> {
-    match DropCause::current()? {
-        DropCause::Timeout(elapsed) | DropCause::Deadline(elapsed) => Some(elapsed),
-        DropCause::Superseded | DropCause::Max(_) => None,
     }
 }

@@ -7,9 +7,7 @@ use std::cell::Cell;
 use std::num::NonZeroU32;
 
 use crate::sync::Epoch;
-use crate::thread_local::with;
-
-use super::{CurrentValue, Entered};
+use crate::thread_local::{CurrentValue, Entered, with};
 
 thread_local! {
     static CURRENT: Cell<Option<KeyUse>> = const { Cell::new(None) };
