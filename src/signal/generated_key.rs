@@ -11,6 +11,22 @@ pub(crate) enum WriteKey {
     Generated(GeneratedKey),
 }
 
+impl WriteKey {
+    /// Records a failed attempt. Returns true if the next attempt must stay in the tier that a
+    /// generated key is bound to. The write may leave it while no attempt `may_have_run`.
+    pub(crate) fn record_failure(&self, may_have_run: bool) -> bool {
+        let Self::Generated(key) = self else {
+            return false;
+        };
+        let mut binding = key.uses.binding.lock();
+        binding.may_have_run |= may_have_run;
+        if !binding.may_have_run {
+            binding.tiers.clear();
+        }
+        !binding.tiers.is_empty()
+    }
+}
+
 /// Proves that no earlier call has used a request's idempotency key.
 ///
 /// It contains the key, because a later layer may replace the header. It is valid for only one
@@ -79,16 +95,6 @@ impl GeneratedKey {
         if !tiers.contains(&(balancer, tier)) {
             tiers.push((balancer, tier));
         }
-    }
-
-    /// Records a failed attempt. Returns true if the next attempt must stay in its tier.
-    pub(crate) fn record_failure(&self, may_have_run: bool) -> bool {
-        let mut binding = self.uses.binding.lock();
-        binding.may_have_run |= may_have_run;
-        if !binding.may_have_run {
-            binding.tiers.clear();
-        }
-        !binding.tiers.is_empty()
     }
 }
 

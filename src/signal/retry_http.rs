@@ -1,11 +1,9 @@
-//! Access to the idempotency key of a request, for a layer that is generic over the request.
+//! The retry layer asks HTTP's replay rule about a request's idempotency key, and marks a response
+//! that hides the result of a keyed write.
 
 use std::cell::Cell;
-use std::fmt;
 
 use crate::thread_local::{CurrentValue, Entered, with};
-
-use super::WriteKey;
 
 thread_local! {
     static QUERY: Cell<Option<KeyQuery>> = const { Cell::new(None) };
@@ -22,31 +20,7 @@ pub(crate) enum KeyOrigin {
     Received,
 }
 
-/// The operations on the key and the origin of a `Req`. The context for HTTP returns them.
-pub struct KeyAccess<Req> {
-    pub(crate) origin: fn(&Req) -> KeyOrigin,
-    /// Returns the key of a write. A read may go anywhere, also with a key.
-    pub(crate) of_write: fn(&Req) -> Option<WriteKey>,
-    /// Records that a call begins. Returns true if an outer layer has generated its key, and no
-    /// earlier call has used it.
-    pub(crate) begins_with_new_key: fn(&Req) -> bool,
-    /// Returns true if the request carries an `Attempt`, so its retry layer can see the key too.
-    pub(crate) has_attempt: fn(&Req) -> bool,
-    /// Returns true if the request's body may still be arriving from this program's own caller.
-    pub(crate) may_be_upload: fn(&Req) -> bool,
-    /// Returns the result of a check on the request without its key. The request is then restored.
-    pub(crate) check_without_key: fn(&mut Req, Check<'_, Req>) -> bool,
-}
-
-type Check<'a, Req> = &'a dyn Fn(&Req) -> bool;
-
-impl<Req> fmt::Debug for KeyAccess<Req> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("KeyAccess").finish_non_exhaustive()
-    }
-}
-
-/// A question to our replay rule for HTTP, from a layer whose context has no [`KeyAccess`].
+/// A question to our replay rule for HTTP, from a layer whose context has no [facts](super::CallFacts).
 ///
 /// It travels beside `Replay::is_safe`, so it also reaches a rule inside a user's wrapper.
 #[derive(Clone, Copy)]
@@ -57,14 +31,14 @@ pub(crate) struct KeyQuery {
 
 impl KeyQuery {
     /// Returns the origin of the key, if `is_safe` has reached a rule that reads keys.
-    pub(crate) fn origin(is_safe: impl FnOnce() -> bool) -> Option<KeyOrigin> {
+    pub(super) fn origin(is_safe: impl FnOnce() -> bool) -> Option<KeyOrigin> {
         let _entered = Self::enter(false);
         is_safe();
         QUERY.get()?.origin
     }
 
     /// Returns the result of `is_safe`, while our rule treats the request as one without a key.
-    pub(crate) fn without_key(is_safe: impl FnOnce() -> bool) -> bool {
+    pub(super) fn without_key(is_safe: impl FnOnce() -> bool) -> bool {
         let _entered = Self::enter(true);
         is_safe()
     }
