@@ -5,13 +5,14 @@ use std::error::Error as StdError;
 use std::io;
 
 use tower::BoxError;
-use tower::load_shed::error::Overloaded;
 
-use crate::classify::{self, Declined, Failure, Outcome};
+use crate::classify::{self, Classify, Declined, Failure, Outcome};
 use crate::error::{Error, Executed, StackError};
 use crate::guess::type_names::follows_redirects;
+use crate::signal::RaisedStatus;
 
-use super::{clients, outcome};
+use super::tower_errors::is_shed;
+use super::{clients, outcome, raised_status};
 
 /// `load_shed` runs on the caller's side, like a bulkhead: the error is not a failure of the
 /// service.
@@ -27,6 +28,18 @@ pub(crate) fn of_error<E: StackError + 'static>(error: &E) -> Outcome {
         Some(error) => outcome(error),
         None => classify::of_error(error),
     }
+}
+
+/// Classifies an error. Also returns the status that it has raised, as `error_for_status` does.
+#[cold]
+pub(crate) fn classify_with_status<T, E: StackError>(
+    classify: &impl Classify<T, E>,
+    error: &E,
+) -> (Outcome, Option<u16>) {
+    let (outcome, seen) = RaisedStatus::seen_by(|| classify.classify(Err(error)));
+    let client_error = classify.read_client_error(error);
+    let client_error = client_error.or_else(|| error.service_error());
+    (outcome, seen.or_else(|| raised_status(client_error?)))
 }
 
 /// Adjusts the outcome for a client that follows redirects. The error is about the last request
@@ -63,7 +76,7 @@ pub(crate) fn behind_redirects<S, T, E: StackError>(
 ///
 /// A service that forwards such an error of its own client looks the same.
 pub(crate) fn was_shed<E: StackError + 'static>(error: &E) -> bool {
-    service_error(error).is_some_and(<dyn StdError>::is::<Overloaded>)
+    service_error(error).is_some_and(is_shed)
 }
 
 /// Returns the error of the client, if its type is known.

@@ -13,11 +13,11 @@ use std::any::Any;
 use std::sync::Arc;
 
 use tower::BoxError;
-use tower::load_shed::error::Overloaded;
 
 use crate::error::{Executed, Kind, StackError, boxed_rejection};
 use crate::idempotency::shared::Shared;
 use crate::telemetry::{Metered as _, warning};
+use crate::transport::tower_errors::is_shed;
 
 /// Whether an error proves that the handler was not called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +108,7 @@ impl Proof {
 /// `Overloaded` would come from the handler and be about another request.
 fn is_overloaded<E: 'static>(error: &E) -> bool {
     let error = (error as &dyn Any).downcast_ref::<BoxError>();
-    error.is_some_and(|error| error.is::<Overloaded>())
+    error.is_some_and(|error| is_shed(&**error))
 }
 
 #[cfg(test)]

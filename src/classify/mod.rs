@@ -2,6 +2,8 @@
 //!
 //! Retry and breaker use the same classifier, so that they agree.
 
+pub(crate) mod statuses;
+
 use std::error::Error as StdError;
 use std::fmt;
 use std::marker::PhantomData;
