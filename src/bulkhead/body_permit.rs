@@ -21,7 +21,7 @@ impl BodyPermit {
         let Some(cell) = self.0.upgrade().filter(|_| Handle::try_current().is_ok()) else {
             return;
         };
-        let mut timer = Box::pin(Timer::at("bulkhead", at));
+        let mut timer = Box::pin(Timer::at(at));
         let waker = Waker::from(Arc::new(self.clone()));
         let mut cx = Context::from_waker(&waker);
         if timer.as_mut().poll_fired(&mut cx).is_ready() {

@@ -159,7 +159,7 @@ impl<T> Injection<T> {
                 return Poll::Ready(());
             }
             let check = time::sooner(experiment.ends, time::after(now, CHECK_EVERY));
-            this.timer.as_mut().arm("chaos", time::sooner(until, check));
+            this.timer.as_mut().arm(time::sooner(until, check));
             ready!(this.timer.as_mut().poll_fired(cx));
         }
     }

@@ -153,9 +153,7 @@ pub(super) async fn wait_until(clock: &dyn Clock, moment: Moment) {
         if left.is_zero() {
             return;
         }
-        timer
-            .as_mut()
-            .arm("election", time::after(time::now(), left));
+        timer.as_mut().arm(time::after(time::now(), left));
         poll_fn(|cx| timer.as_mut().poll_fired(cx)).await;
     }
 }

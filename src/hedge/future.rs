@@ -192,7 +192,7 @@ where
             return Poll::Ready(());
         };
         if !this.timer.is_armed() {
-            this.timer.as_mut().arm("hedge", Some(plan.at));
+            this.timer.as_mut().arm(Some(plan.at));
         }
         ready!(this.timer.poll_fired(cx));
         let spare = || Box::new(this.guard.clone_spare_service());

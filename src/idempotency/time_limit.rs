@@ -61,7 +61,7 @@ impl<F: Future, L: FnOnce() -> Option<Instant>> Future for TimeLimited<F, L> {
             return Poll::Ready(Ok(output));
         }
         if let Some(ends) = this.ends.take() {
-            *this.timer = ends().map(|ends| Box::pin(Timer::armed("idempotency", Some(ends))));
+            *this.timer = ends().map(|ends| Box::pin(Timer::armed(Some(ends))));
         }
         match this.timer {
             Some(timer) => timer.as_mut().poll_fired(cx).map(|()| Err(TimeUp)),

@@ -8,7 +8,7 @@ use crate::error::{Executed, Kind, Rejection};
 use crate::layer::AdmissionGuard;
 use crate::sync::ShardedRef;
 use crate::telemetry::CallGuard;
-use crate::time::{self, Instant, runtime};
+use crate::time::{self, Instant};
 
 use super::Tokens;
 use super::dimension_state::Charge;
@@ -97,8 +97,6 @@ impl Reservation {
 }
 
 impl AdmissionGuard for Reservation {
-    const LAYER: &'static str = "quota";
-
     type Shared = Shared;
 
     fn call_guard(&mut self) -> &mut CallGuard<Shared, ShardedRef<Shared>> {
@@ -143,7 +141,6 @@ async fn wait_and_charge(
     since: Instant,
     allowed_wait: Duration,
 ) -> Result<Charge, Duration> {
-    runtime::assert_present_for("quota");
     let left = |now: Instant| allowed_wait.saturating_sub(now.saturating_duration_since(since));
     loop {
         let (queue, front) = (call.queue, shared.front(call.queue));

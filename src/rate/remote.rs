@@ -350,7 +350,7 @@ impl SharedCall {
 
 /// Returns the response to `request`, or `None` at `ends`.
 async fn response_before(ends: Option<Instant>, request: &mut Request) -> Option<StoreResponse> {
-    let mut timer = pin!(Timer::armed("rate", ends));
+    let mut timer = pin!(Timer::armed(ends));
     poll_fn(|cx| match request.response.as_mut().poll(cx) {
         Poll::Ready(output) => Poll::Ready(Some(output)),
         Poll::Pending => timer.as_mut().poll_fired(cx).map(|()| None),

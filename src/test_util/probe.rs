@@ -197,7 +197,7 @@ impl<Req> ProbeFuture<Req> {
     fn poll_wait(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let mut this = self.project();
         if let Wait::Until(at) = *this.wait {
-            this.timer.as_mut().arm("probe", Some(at));
+            this.timer.as_mut().arm(Some(at));
             *this.wait = Wait::Timer;
         }
         match this.wait {

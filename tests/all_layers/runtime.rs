@@ -1,4 +1,4 @@
-//! Outside a tokio runtime, a layer that must wait panics with its own name.
+//! Outside a tokio runtime, a layer that must wait panics, and does not hang.
 
 use std::future::pending;
 use std::panic::AssertUnwindSafe;
@@ -21,16 +21,13 @@ use test_support::SECOND;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
 
 #[track_caller]
-fn assert_names<T>(layer: &str, call: impl Future<Output = T>) {
+fn assert_panics<T>(layer: &str, call: impl Future<Output = T>) {
     let ended = block_on(AssertUnwindSafe(call).catch_unwind());
     let Err(panic) = ended else {
         panic!("{layer} did not have to wait");
     };
     let message = panic.downcast_ref::<String>().expect("a message");
-    assert!(
-        message.starts_with(&format!("mainstay, {layer}: there is no tokio runtime")),
-        "{message}"
-    );
+    assert!(message.contains("Tokio 1.x runtime"), "{layer}: {message}");
 }
 
 async fn hangs((): ()) -> Result<(), BoxError> {
@@ -42,18 +39,18 @@ async fn fails((): ()) -> Result<(), BoxError> {
 }
 
 #[test]
-fn waiting_layer_without_runtime_is_named_in_panic() {
+fn waiting_layer_without_runtime_panics() {
     let timeout = TimeoutLayer::new("a", TimeoutConfig::default()).unwrap();
-    assert_names("timeout", timeout.layer(service_fn(hangs)).oneshot(()));
+    assert_panics("timeout", timeout.layer(service_fn(hangs)).oneshot(()));
 
     let retry = RetryLayer::new("a", RetryConfig::default()).unwrap();
-    assert_names("retry", retry.layer(service_fn(fails)).oneshot(()));
+    assert_panics("retry", retry.layer(service_fn(fails)).oneshot(()));
 
     let breaker = BreakerLayer::new("a", BreakerConfig::default().min_calls(1)).unwrap();
     let mut service = breaker.not_ready_while_open().layer(service_fn(fails));
     assert!(block_on(service.ready()).is_ok());
     assert!(block_on(service.call(())).is_err());
-    assert_names("breaker", service.ready());
+    assert_panics("breaker", service.ready());
 
     let one = BulkheadConfig::default()
         .concurrency(1)
@@ -64,17 +61,17 @@ fn waiting_layer_without_runtime_is_named_in_panic() {
         .layer(service_fn(hangs));
     let mut running = Box::pin(bulkhead.clone().oneshot(()));
     assert!(running.as_mut().now_or_never().is_none());
-    assert_names("bulkhead", bulkhead.oneshot(()));
+    assert_panics("bulkhead", bulkhead.oneshot(()));
 }
 
 #[test]
-fn deadline_and_body_timeout_without_runtime_are_named() {
+fn deadline_and_body_timeout_without_runtime_panic() {
     let deadline = DeadlineClientLayer::new("a", DeadlineClientConfig::default()).unwrap();
     let call = deadline.layer(service_fn(|_: Request<()>| {
         pending::<Result<(), BoxError>>()
     }));
     let call = Deadline::within(SECOND).scope(call.oneshot(Request::new(())));
-    assert_names("deadline", call);
+    assert_panics("deadline", call);
 
     let body = BodyTimeoutLayer::new("a", BodyTimeoutConfig::default()).unwrap();
     let stalls = || {
@@ -86,7 +83,7 @@ fn deadline_and_body_timeout_without_runtime_are_named() {
         Ok::<_, BoxError>(Response::new(stalls()))
     }));
     let response = block_on(service.oneshot(Request::new(()))).unwrap();
-    assert_names("body_timeout", response.into_body().collect());
+    assert_panics("body_timeout", response.into_body().collect());
 }
 
 #[test]
@@ -96,5 +93,5 @@ fn request_with_key_needs_runtime_immediately() {
     let config = IdempotencyConfig::at_most_once();
     let once = IdempotencyLayer::new("a", config, keys, DoneOnly::new(), store).unwrap();
     let once = once.single_tenant().layer(service_fn(hangs));
-    assert_names("idempotency", once.oneshot(()));
+    assert_panics("idempotency", once.oneshot(()));
 }

@@ -167,10 +167,10 @@ impl Future for Lost {
         while let Some(left) = term.time_left() {
             if !this.timer.is_armed() {
                 let at = time::after(time::now(), left);
-                this.timer.as_mut().arm("leader", at);
+                this.timer.as_mut().arm(at);
             }
             ready!(this.timer.as_mut().poll_fired(cx));
-            this.timer.as_mut().arm("leader", None);
+            this.timer.as_mut().arm(None);
         }
         Poll::Ready(())
     }

@@ -48,7 +48,7 @@ pub(super) async fn join<A, B>(one: impl Future<Output = A>, other: impl Future<
 /// Waits for `wait`, even if another future of the same task uses up tokio's cooperative budget at
 /// each poll.
 pub(super) fn pause(wait: Duration) -> impl Future<Output = ()> {
-    let timer = Timer::armed("election", time::after(time::now(), wait));
+    let timer = Timer::armed(time::after(time::now(), wait));
     async move {
         let mut timer = pin!(timer);
         poll_fn(|cx| timer.as_mut().poll_fired(cx)).await;

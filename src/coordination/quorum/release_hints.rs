@@ -88,7 +88,7 @@ where
                 }
             }
             let next = schedules.iter().filter_map(|schedule| schedule.next).min();
-            timer.as_mut().arm("election", next);
+            timer.as_mut().arm(next);
             let response = poll_fn(|cx| match calls.poll_response(cx) {
                 Poll::Ready(response) => Poll::Ready(Some(response)),
                 Poll::Pending => timer.as_mut().poll_fired(cx).map(|()| None),

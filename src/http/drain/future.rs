@@ -14,7 +14,6 @@ use tokio::task::JoinHandle;
 
 use crate::time::{self, Timer};
 
-use super::LAYER;
 use super::body::LargeRemainder;
 use super::task::{DrainEnd, IDLE_MAX};
 
@@ -101,7 +100,7 @@ where
             this.stage.set(Stage::Delayed {
                 response: Some(Box::new(response)),
                 drain,
-                timer: Timer::armed(LAYER, time::after(time::now(), delay)),
+                timer: Timer::armed(time::after(time::now(), delay)),
             });
         }
         let StageProjection::Delayed {

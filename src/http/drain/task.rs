@@ -15,8 +15,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::telemetry::{Counter, Labels};
 
-use super::LAYER;
-
 /// Limits the work that one rejected request can cause. It is 16 times nginx's default limit of a
 /// request body.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -50,7 +48,7 @@ pub(super) enum DrainEnd {
 
 impl Drains {
     pub(super) fn new(concurrency: usize) -> Self {
-        let labels = Labels::new(LAYER, "http".into());
+        let labels = Labels::new("drain_body", "http".into());
         let counter = |result| {
             labels.counter_by(
                 "mainstay_drain_bodies_total",

@@ -69,7 +69,7 @@ impl StallCheck {
         let timer = self.timer.get_or_insert_with(|| Box::pin(Timer::unarmed()));
         if !self.allowance.is_waiting() {
             let ends = self.allowance.wait(time::now());
-            timer.as_mut().arm("request_body", ends);
+            timer.as_mut().arm(ends);
         }
         ready!(timer.as_mut().poll_fired(cx));
         self.upload.has_stalled.turn(true);

@@ -80,7 +80,7 @@ impl UpdateBackoff {
         let paused_until = self.paused_until.lock().await;
         let is_backing_off = !self.pause.lock().is_zero();
         if let Some(until) = paused_until.filter(|_| is_backing_off) {
-            sleep_until("idempotency", until).await;
+            sleep_until(until).await;
         }
         SendPermit {
             backoff: self,

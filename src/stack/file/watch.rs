@@ -10,7 +10,6 @@ use tokio::time::sleep;
 
 use crate::stack::Registry;
 use crate::telemetry::WatchState;
-use crate::time::runtime;
 use crate::value::Name;
 
 use super::document::Origin;
@@ -56,7 +55,7 @@ impl Registry {
         source: Name,
         watch: impl Future<Output = ()> + Send + 'static,
     ) -> FileWatch {
-        let runtime = runtime::current("registry");
+        let runtime = tokio::runtime::Handle::current();
         let state = self.watches.add(source);
         let mut guard = TaskGuard {
             registry: self.clone(),
