@@ -178,7 +178,7 @@ fn check_root(tree: &Tree, file: &Source) -> Vec<Fault> {
 }
 
 /// The modules that a file names by `crate::`, or by `super::` where that is the root.
-fn named(file: &Source) -> Vec<(usize, String)> {
+pub(crate) fn named(file: &Source) -> Vec<(usize, String)> {
     let depth = file.path.matches('/').count();
     let is_in_root = depth == 1 || (depth == 2 && file.stem() == "mod");
     let untested = file.untested().len();
