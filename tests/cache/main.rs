@@ -14,6 +14,7 @@ mod random_exchanges;
 mod random_users;
 mod reasons;
 mod redirects;
+mod reuse;
 mod rfc;
 mod services;
 mod site;

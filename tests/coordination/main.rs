@@ -11,6 +11,7 @@ mod forms;
 mod leader;
 mod linearizable;
 mod local_node;
+mod named_elections;
 mod next_try;
 mod quorum;
 mod slew;

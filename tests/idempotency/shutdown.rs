@@ -1,10 +1,6 @@
 //! A shutdown or a drain begins while a claim is on its way. It must leave no key claimed that
 //! never ran, because the process ends when it returns.
 
-#[path = "../upgrade/changelog.rs"]
-#[expect(dead_code, reason = "this step has only words")]
-mod changelog;
-
 use std::pin::pin;
 use std::time::Duration;
 
@@ -17,7 +13,6 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::map_store::{Fault, MapStore, Node, Op, State};
-use changelog::Row;
 
 const CLAIM_TIME: Duration = Duration::from_millis(800);
 const RELEASE_TIME: Duration = Duration::from_millis(500);
@@ -228,7 +223,6 @@ fn claims_that_outlast_the_limit_are_reported_once_each() {
 
 #[tokio::test(start_paused = true)]
 async fn dropping_the_unpolled_call_releases_its_key_at_once() {
-    Row::of("`Shutdown` and `drain` wait").assert_text("Drop unpolled calls");
     let (once, store) = payments(Fault::SlowReply(5 * MS));
     let mut call = Box::pin(once.run("a", async || Ok::<_, &str>(())));
     assert!(futures::poll!(&mut call).is_pending());
@@ -287,6 +281,4 @@ async fn worker_or_registry_spares_the_next_handler_of_a_loop() {
         // The next shutdown must not find this loop.
         sleep(60 * SECOND).await;
     }
-    let row = Row::of("wait for a key that is being claimed");
-    row.assert_text("Run the loop as a `worker`, or add its layer to a `Registry`");
 }

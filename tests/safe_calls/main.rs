@@ -1,6 +1,7 @@
 //! By default, a write runs at most once, and no caller gets the response of another.
 
 mod backend;
+mod budget_reserve;
 mod builders;
 mod bursts;
 mod cache;
@@ -10,16 +11,22 @@ mod deadlines;
 mod disabled_breakers;
 mod duplicates;
 mod fallbacks;
+mod function_errors;
 mod generated;
 mod held_writes;
 mod history;
+mod http_settings;
 mod law;
 mod layers_from_new;
 mod once;
+mod plain_fallbacks;
 mod plain_stacks;
 mod raised_statuses;
 mod redirects;
+mod replaced_layers;
+mod replay_rules;
 mod shared_layers;
+mod standby_settings;
 mod tiers;
 mod ways_in;
 mod workflows;

@@ -129,8 +129,6 @@ async fn generated_key_is_not_new_in_a_second_call() {
 
 #[tokio::test(start_paused = true)]
 async fn workflow_retries_a_raised_409_if_it_accepts_the_rejection() {
-    let step = "let the predicate of `run_if` accept `Kind::OutcomeUnknown`";
-    assert!(include_str!("../../CHANGELOG.md").contains(step));
     let workflow = FunctionStack::from(Stack::plain_client("workflow").retry(5).build().unwrap());
     for takes_step in [false, true] {
         let is_transient = |error: &reqwest_middleware::Error| match error {

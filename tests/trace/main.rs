@@ -10,5 +10,6 @@ mod random_flag;
 mod sampling;
 mod scope;
 mod server;
+mod span_fields;
 mod telemetry;
 mod values;

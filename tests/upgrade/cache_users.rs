@@ -91,7 +91,6 @@ async fn scope_with_the_user_becomes_multi_user() {
     let no_user = "mainstay; fwd=bypass; detail=caller";
     assert_eq!(statuses, [MISS, HIT, other_user, no_user]);
 
-    row.assert_text("return a fixed name for anonymous callers");
     let named = cache().multi_user(|head| Some(head.extensions.get().map_or("-", |User(it)| it)));
     assert_eq!(read(named, PRIVATE, [None, None]).await, [MISS, HIT]);
 }

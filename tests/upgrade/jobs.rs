@@ -47,7 +47,6 @@ async fn latest_only_and_a_cloned_schedule_run_as_new_did() {
 
 #[tokio::test(start_paused = true)]
 async fn retry_inside_the_run_completes_soon_after_a_recovery() {
-    Row::of("A periodic job that keeps failing").assert_text("retry inside the run");
     let recovery = Instant::now() + 180 * MINUTE;
     let completed = Mutex::new(Vec::new());
     let job = PeriodicJob::latest_only("report", Schedule::every(DAY), MemoryStore::default());

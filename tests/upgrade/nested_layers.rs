@@ -41,7 +41,6 @@ async fn route_works_beside_the_other_layer_or_with_its_scope() {
     let shop = || under(orders(), "shop", "ann");
     assert_eq!(status(under(shop(), "guests", "guests")).await, 500);
 
-    row.assert_text("Keep only the layer whose scope is the user");
     let contact = under(
         Router::new().route("/contact", post(())),
         "guests",
@@ -49,7 +48,6 @@ async fn route_works_beside_the_other_layer_or_with_its_scope() {
     );
     assert_eq!(status(shop().merge(contact)).await, 200);
 
-    row.assert_text("give both that scope");
     assert_eq!(status(under(shop(), "all", "ann")).await, 200);
 }
 

@@ -8,9 +8,9 @@ mod batches;
 mod primary;
 #[path = "outages/redis_cluster.rs"]
 mod redis_cluster;
+#[path = "outages/remedies.rs"]
+mod remedies;
 mod support;
-#[path = "outages/upgrade_steps.rs"]
-mod upgrade_steps;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;

@@ -137,7 +137,6 @@ async fn shutdown_stops_a_try_that_waits_for_the_release() {
     assert_eq!(tried.unwrap_err(), CampaignError::Stopped);
 }
 
-/// The upgrade step of 0.1.16 in `CHANGELOG.md` for a tokio `interval`.
 #[tokio::test(start_paused = true)]
 async fn timeout_from_the_tick_skips_a_late_run() {
     for (max_delay, expected) in [(60 * SECOND, vec![0, 90, 120]), (5 * SECOND, vec![0, 120])] {

@@ -7,8 +7,8 @@ mod outages;
 mod own_log;
 mod recovery;
 mod stored;
+mod stuck_commands;
 mod telemetry;
-mod upgrade_steps;
 
 use std::collections::VecDeque;
 use std::future::pending;

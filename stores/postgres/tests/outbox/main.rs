@@ -1,5 +1,6 @@
 //! The outbox delivers each committed message, in the order of its key, and no other message.
 
+mod attempt_limits;
 mod backlog;
 mod backoff;
 mod committed;
@@ -17,7 +18,6 @@ mod slow;
 mod support;
 mod suspects;
 mod telemetry;
-mod upgrade_steps;
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, Weak};

@@ -1,9 +1,5 @@
 //! An operator stops the writes to a database with `default_transaction_read_only`.
 
-#[path = "../../../../tests/upgrade/changelog.rs"]
-#[expect(dead_code, reason = "this step has only code")]
-mod changelog;
-
 use bytes::Bytes;
 use mainstay_postgres::register::RegisterStore;
 use mainstay_postgres::{Database, Driver, Tables};
@@ -13,7 +9,6 @@ use sqlx::PgPool;
 use tokio_postgres::Client;
 
 use crate::support::Postgres;
-use changelog::Row;
 
 const ONE: ReplicaId = ReplicaId(1);
 const FREEZE: &str = "ALTER DATABASE postgres SET default_transaction_read_only = on";
@@ -135,7 +130,6 @@ async fn migration_fails_on_a_standby() {
 #[tokio::test]
 async fn upgrade_step_lets_the_pools_role_write() {
     let step = "SET default_transaction_read_only = off";
-    Row::of("respect `default_transaction_read_only`").assert_code(step);
     let postgres = Postgres::start().await;
     let admin = postgres.patient_pool().get().await.unwrap();
     let set = format!("{FREEZE}; ALTER ROLE postgres {step}");

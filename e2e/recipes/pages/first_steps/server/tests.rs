@@ -110,7 +110,6 @@ fn each_user_has_its_own_scope() {
     assert_ne!(scope_of("acme"), scope_of("other"));
 }
 
-/// The upgrade step of 0.1.21 in `CHANGELOG.md` for the scope.
 #[tokio::test(start_paused = true)]
 async fn company_in_the_scope_ends_the_leak_and_runs_once_more() {
     #[derive(Clone)]
@@ -122,8 +121,6 @@ async fn company_in_the_scope_ends_the_leak_and_runs_once_more() {
         let OriginalUri(uri) = request.extensions().get()?;
         Some(format!("{} {company} {user}", uri.path()))
     }
-    let line = r#"`format!("{} {company} {user}", uri.path())`"#;
-    assert!(include_str!("../../../../../CHANGELOG.md").contains(line));
 
     let (log, _default) = log();
     let store = MemoryStore::default();

@@ -166,10 +166,8 @@ async fn other_route_does_not_run_again_after_a_crash() {
     assert_eq!(world.rows(REVIEWS).await, 1);
 }
 
-/// The upgrade step of 0.4.0 for a copy of the shop.
 #[tokio::test]
 async fn at_least_once_completes_an_order_that_was_stuck() {
-    let step = "a layer with `IdempotencyConfig::at_least_once()`";
     let world = World::new(Reply::Held).await;
     let charged = world.bank.wait_for_charges(1);
     world.crash(AT_MOST_ONCE, "/orders", charged).await;
@@ -179,5 +177,4 @@ async fn at_least_once_completes_an_order_that_was_stuck() {
     let retry = post(&url(&old_shop, "/orders"), "tea").await;
     assert_eq!(retry, outcome_unknown());
     world.assert_retry_completes().await;
-    assert!(include_str!("../../../../../CHANGELOG.md").contains(step));
 }

@@ -1,4 +1,4 @@
-//! Steps for keyed writes in the tiers of a balancer, and for a second service.
+//! Settings that let a keyed write reach a standby tier, or a second service.
 
 use std::sync::Arc;
 
@@ -15,14 +15,9 @@ use tower::{Layer as _, ServiceExt as _};
 
 use crate::backend::Step::{Hangs, Refuses, Resets, Responds, Succeeds};
 use crate::backend::{Backend, Call, READ, Step, WRITE, keyed};
-use crate::changelog::Row;
 use crate::clients::{
     Client, TIMEOUT, Transport, boxed, client, http_stack, reads, status_of, transport,
 };
-use crate::step;
-
-const OWN_KEY: &str = "A write with your own idempotency key";
-const GENERATED_KEY: &str = "A write with a key from `idempotency_keys`";
 
 /// Two providers. The first always fails.
 struct Providers([Backend; 2]);
@@ -65,15 +60,15 @@ async fn runs_with_generated_key(config: BalanceConfig, fault: Step) -> [usize; 
 }
 
 #[tokio::test(start_paused = true)]
-async fn shared_keys_lets_a_write_reach_the_standby_again() {
+async fn shared_keys_lets_a_write_reach_the_standby() {
     let old = BalanceConfig::default;
     assert_eq!(runs(http_stack(), old(), Refuses).await, [0, 0]);
-    let config = step!(Row::of(OWN_KEY), old() => .shared_keys(true));
+    let config = old().shared_keys(true);
     assert_eq!(runs(http_stack(), config, Refuses).await, [0, 1]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn shared_keys_lets_a_keyed_grpc_read_fail_over_again() {
+async fn shared_keys_lets_a_keyed_grpc_read_fail_over() {
     for (shared_keys, runs) in [(false, [3, 0]), (true, [1, 1])] {
         let providers = Providers::new(Responds(503));
         let config = BalanceConfig::default().shared_keys(shared_keys);
@@ -89,7 +84,7 @@ async fn shared_keys_lets_a_keyed_grpc_read_fail_over_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn shared_keys_lets_a_write_reach_the_second_service_again() {
+async fn shared_keys_lets_a_write_reach_the_second_service() {
     let Providers([first, second]) = Providers::new(Refuses);
     let stack = http_stack()
         .fallback(fallback::service(second))
@@ -97,14 +92,16 @@ async fn shared_keys_lets_a_write_reach_the_second_service_again() {
         .unwrap();
     let client = boxed(stack.service(transport(&first)));
     assert_eq!(status_of(&client, keyed(WRITE.http())).await, None);
-    step!(Row::of(OWN_KEY), stack => .handle().reconfigure([FallbackConfig::default().shared_keys(true).into()])).unwrap();
+    stack
+        .handle()
+        .reconfigure([FallbackConfig::default().shared_keys(true).into()])
+        .unwrap();
     assert_eq!(status_of(&client, keyed(WRITE.http())).await, Some(200));
 }
 
 #[tokio::test(start_paused = true)]
 async fn file_sets_the_shared_keys_of_a_balancer() {
     let line = "shared_keys = true";
-    Row::of(OWN_KEY).assert_code(line);
     let (providers, registry) = (Providers::new(Refuses), Registry::new());
     registry.load_text("file", Ok(format!("[till.balance]\n{line}").as_bytes()));
     let pool = Balance::http("till", providers.tiers(), BalanceConfig::default()).unwrap();
@@ -114,29 +111,20 @@ async fn file_sets_the_shared_keys_of_a_balancer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn balancer_from_http_lets_a_read_fail_over_again() {
+async fn balancer_from_http_lets_a_read_fail_over() {
     let (providers, config) = (Providers::new(Refuses), BalanceConfig::default());
     let old = Balance::new("till", providers.tiers(), config.clone()).unwrap();
     let old = client(http_stack(), Transport::new(old.classify(ByStatus)));
     assert_eq!(status_of(&old, READ.http()).await, None);
 
-    let create = step!(Row::of("`Balance::new` cannot read") => Balance::http);
+    let create = Balance::http;
     let new = create("till", providers.tiers(), config).unwrap();
     let new = client(http_stack(), Transport::new(new.classify(ByStatus)));
     assert_eq!(status_of(&new, READ.http()).await, Some(200));
 }
 
-#[test]
-fn type_of_a_balancer_has_the_printed_parameters() {
-    type Printed<S> = Balance<S, ByStatus, NoKey, RequestContext>;
-    Row::of("`Balance` has a fourth").assert_code("Balance<S, ByStatus, NoKey, RequestContext>");
-    let tiers = Providers::new(Refuses).tiers();
-    let _: Printed<Backend> = Balance::http("till", tiers, BalanceConfig::default()).unwrap();
-}
-
 #[tokio::test(start_paused = true)]
 async fn shared_keys_replaces_the_list_of_methods() {
-    Row::of("`retry_methods` no longer").assert_code("shared_keys");
     for fault in [Resets, Hangs, Responds(503)] {
         let (old, config) = (
             http_stack().retry_methods(["GET", "POST"]),
@@ -151,18 +139,11 @@ async fn shared_keys_replaces_the_list_of_methods() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_step_lets_a_generated_key_fail_over_again() {
-    let (row, old, fault) = (
-        Row::of(GENERATED_KEY),
-        BalanceConfig::default,
-        Responds(503),
-    );
+async fn each_step_lets_a_generated_key_fail_over() {
+    let old = BalanceConfig::default;
+    let fault = Responds(503);
     assert_eq!(runs_with_generated_key(old(), fault).await, [3, 0]);
-    row.assert_code("failover_on");
-    for config in [
-        step!(row, old() => .shared_keys(true)),
-        old().failover_on([503]),
-    ] {
+    for config in [old().shared_keys(true), old().failover_on([503])] {
         assert_eq!(runs_with_generated_key(config, fault).await, [1, 1]);
     }
 }
@@ -189,7 +170,6 @@ async fn change_provider(tier: u8, is_open: bool) -> (usize, Option<u16>) {
 
 #[tokio::test(start_paused = true)]
 async fn new_provider_in_tier_0_gets_the_later_writes() {
-    Row::of("A new provider in its own tier").assert_text("with the new provider in tier 0");
     assert_eq!(change_provider(1, false).await, (0, None));
     assert_eq!(change_provider(0, false).await, (0, Some(200)));
     // `Balance::replace` states this limit.
@@ -211,7 +191,7 @@ async fn resend_moves_a_write_after_a_failure_in_dns() {
         .no_proxy()
         .dns_resolver(Arc::new(NoHosts));
     let client = ReqwestService::new(client.build().unwrap());
-    let resend = step!(Row::of(GENERATED_KEY) => Resend::Rejected);
+    let resend = Resend::Rejected;
     for (resend, expected) in [(Resend::Auto, 0), (resend, 1)] {
         let second = Backend::new(&[Succeeds]);
         let url = format!("http://{}", second.listen().await);

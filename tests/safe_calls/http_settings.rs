@@ -1,4 +1,4 @@
-//! Steps for the stack of an HTTP client.
+//! Settings and orders of layers that let an HTTP client repeat more, or open its circuit sooner.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -16,12 +16,10 @@ use tower_http::follow_redirect::FollowRedirect;
 
 use crate::backend::Step::{Refuses, Responds};
 use crate::backend::{Backend, Call, READ, WRITE, keyed};
-use crate::changelog::Row;
 use crate::clients::{
     ChainResult, boxed, chain, client, for_reqwest, http_stack, middleware, status_of, transport,
     without_network,
 };
-use crate::step;
 
 async fn search_by_post(answer: FromFn<Response<&'static str>>) -> Option<u16> {
     let stack = http_stack().fallback(answer).build().unwrap();
@@ -30,14 +28,13 @@ async fn search_by_post(answer: FromFn<Response<&'static str>>) -> Option<u16> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn from_fn_restores_the_fallback_of_a_search_by_post() {
-    let row = Row::of("`fallback::value` responds only to safe requests");
+async fn from_fn_gives_the_fallback_of_a_search_by_post() {
     let response = Response::new("[]");
     assert_eq!(
         search_by_post(fallback::value(response.clone())).await,
         None
     );
-    let answer = step!(row => fallback::from_fn(move |_| Some(response.clone())));
+    let answer = fallback::from_fn(move |_| Some(response.clone()));
     assert_eq!(search_by_post(answer).await, Some(200));
 }
 
@@ -51,9 +48,8 @@ async fn send_raising(stack: ClientStack, to: &Backend, request: Request<String>
 }
 
 #[tokio::test(start_paused = true)]
-async fn retry_statuses_restores_the_retry_of_a_raised_403() {
-    let row = Row::of("An error from reqwest's `error_for_status`");
-    let listed = || step!(row, http_stack() => .retry_statuses([403, 429, 502, 503, 504]));
+async fn retry_statuses_gives_the_retry_of_a_raised_403() {
+    let listed = || http_stack().retry_statuses([403, 429, 502, 503, 504]);
     for (stack, status, runs) in [
         (http_stack(), 403, 1),
         (listed(), 403, 3),
@@ -67,8 +63,7 @@ async fn retry_statuses_restores_the_retry_of_a_raised_403() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn own_key_makes_a_raised_409_unknown_again() {
-    Row::of("The first 409 that").assert_text("Set the header `idempotency-key` yourself");
+async fn own_key_makes_a_raised_409_unknown() {
     for (request, outage) in [
         (WRITE.http(), None),
         (keyed(WRITE.http()), Some(Executed::Unknown)),
@@ -81,8 +76,6 @@ async fn own_key_makes_a_raised_409_unknown_again() {
 
 #[tokio::test(start_paused = true)]
 async fn post_is_resent_with_follow_redirect_outside() {
-    let row = Row::of("A failed connection proves");
-    row.assert_text("Put `FollowRedirect`, or that middleware, outside the stack");
     let backend = Backend::new(&[Refuses]);
     let inside = FollowRedirect::new(backend.clone());
     let client_of_old = boxed(http_stack().build().unwrap().service(inside));
@@ -97,8 +90,6 @@ async fn post_is_resent_with_follow_redirect_outside() {
 
 #[tokio::test]
 async fn post_is_resent_if_its_host_changes_outside() {
-    let row = Row::of("A failed connection proves");
-    row.assert_text("or that middleware, outside the stack");
     let change_host = || {
         middleware(|mut request, extensions, next| {
             *request.url_mut() = format!("http://{}/", refusing_address()).parse().unwrap();
@@ -137,8 +128,7 @@ async fn state_after_burst(stack: StackBuilder<HttpClient>) -> State {
 #[tokio::test(start_paused = true)]
 async fn rule_ratio_opens_the_circuit_at_the_first_burst() {
     assert_eq!(state_after_burst(http_stack()).await, State::Closed);
-    let row = Row::of("While a retry follows each failure");
-    let breaker = step!(row => BreakerConfig::default().rule(Rule::Ratio));
+    let breaker = BreakerConfig::default().rule(Rule::Ratio);
     assert_eq!(
         state_after_burst(http_stack().breaker(breaker)).await,
         State::Open
@@ -146,19 +136,14 @@ async fn rule_ratio_opens_the_circuit_at_the_first_burst() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unwrap_or_restores_the_deadline_without_a_limit() {
+async fn unwrap_or_gives_the_deadline_without_a_limit() {
     let current = Deadline::NEVER.scope(async { Deadline::current() }).await;
     assert_eq!(current, None);
-    let row = Row::of("`Deadline::current()` is `None`");
-    assert_eq!(
-        step!(row, current => .unwrap_or(Deadline::NEVER)),
-        Deadline::NEVER
-    );
+    assert_eq!(current.unwrap_or(Deadline::NEVER), Deadline::NEVER);
 }
 
 #[test]
 fn deadline_is_found_by_its_kind() {
-    Row::of("comes before its optional layers").assert_text("Find a layer by its kind");
     let stack = Stack::plain_client("till")
         .deadline(SECOND)
         .build()

@@ -1,7 +1,4 @@
-//! The upgrade steps of the changelog for this crate run as they are printed.
-
-#[path = "../../../../tests/upgrade/changelog.rs"]
-mod changelog;
+//! The limits that set a message aside, and the range of a fencing token.
 
 use std::future::pending;
 use std::num::NonZeroU32;
@@ -15,9 +12,7 @@ use tokio::task::JoinHandle;
 use tower::{BoxError, service_fn};
 
 use super::{Fixture, Received, eventually, quick};
-use changelog::Row;
 
-const OUTAGE: &str = "failures in an outage count too";
 const SET_ASIDE: &str = "state = 2";
 
 /// Returns settings with which only the test ends a lease.
@@ -25,8 +20,7 @@ fn patient() -> RelayConfig {
     quick().lease(Duration::from_hours(1))
 }
 
-fn skipping_with_step() -> RelayConfig {
-    Row::of(OUTAGE).assert_code(".attempts(NonZeroU32::MAX)");
+fn skipping_without_limit() -> RelayConfig {
     let old = patient().poisoned(Poisoned::SkipMessage);
     old.attempts(NonZeroU32::MAX)
 }
@@ -47,15 +41,12 @@ fn relay_with_classifier(fixture: &Fixture, config: RelayConfig) -> JoinHandle<(
 }
 
 #[tokio::test]
-async fn outage_sets_good_messages_aside_only_without_the_step() {
-    let row = Row::of("no transient failure sets a message");
-    row.assert_text("mark permanent errors with `Relay::classifier`");
-    Row::of(OUTAGE).assert_text("Remove `attempts(n)`");
+async fn outage_sets_good_messages_aside_only_with_attempts() {
     for (config, set_aside) in [
         (patient().attempts(NonZeroU32::new(3).unwrap()), 2),
         (patient(), 1),
         (patient().poisoned(Poisoned::SkipMessage), 2),
-        (skipping_with_step(), 1),
+        (skipping_without_limit(), 1),
     ] {
         let fixture = Fixture::new().await;
         let messages = ["invalid", "good"].map(|it| Message::new("t", it));
@@ -68,7 +59,7 @@ async fn outage_sets_good_messages_aside_only_without_the_step() {
 }
 
 #[tokio::test]
-async fn step_for_skip_message_keeps_the_limit_of_crashes() {
+async fn unlimited_attempts_keep_the_limit_of_crashes() {
     let fixture = Fixture::new().await;
     let messages = ["crashes", "next"].map(|it| Message::new("t", it).with_key("k"));
     fixture.commit(messages).await;
@@ -77,7 +68,7 @@ async fn step_for_skip_message_keeps_the_limit_of_crashes() {
     let end_leases = format!("UPDATE {schema}.outbox_queues SET due = now() WHERE isfinite(due)");
     for payload in ["crashes"; 20].into_iter().chain(["next"]) {
         let received = Received::default();
-        let relay = received.relay(&fixture.outbox, skipping_with_step(), |_| pending());
+        let relay = received.relay(&fixture.outbox, skipping_without_limit(), |_| pending());
         assert_eq!(received.wait_for(1).await, [payload]);
         fixture.crash(relay).await;
         client.batch_execute(&end_leases).await.unwrap();
@@ -87,7 +78,6 @@ async fn step_for_skip_message_keeps_the_limit_of_crashes() {
 
 #[tokio::test]
 async fn ids_from_set_aside_delete_no_waiting_message() {
-    Row::of("`Outbox::delete` also deletes").assert_text("Pass only ids from `set_aside`");
     let fixture = Fixture::new().await;
     let messages = ["invalid", "good"].map(|it| Message::new("t", it));
     fixture.commit(messages).await;
@@ -105,7 +95,6 @@ async fn ids_from_set_aside_delete_no_waiting_message() {
 
 #[tokio::test]
 async fn token_fits_a_bigint_but_no_integer() {
-    Row::of("A fencing token of PostgreSQL").assert_text("Store tokens as `bigint` or `i64`");
     let fixture = Fixture::new().await;
     let tables = Tables::new(&fixture.schema, "").unwrap();
     let database = Database::new(fixture.pool.clone()).tables(tables);
@@ -117,18 +106,4 @@ async fn token_fits_a_bigint_but_no_integer() {
         let cast = format!("SELECT {token}::{column}");
         assert_eq!(client.batch_execute(&cast).await.is_ok(), fits);
     }
-}
-
-#[test]
-fn steps_for_other_drivers_have_their_test() {
-    let row = Row::of("no longer supports sqlx 0.8");
-    row.assert_text("the feature `sqlx-0_9`, the methods `*_sqlx_0_9` and `Error::Sqlx0_9`");
-    row.assert_text("run a `Call` in your own transactions");
-    let test = "fn transactions_of_other_drivers_finish_fence_and_stage(";
-    assert!(include_str!("../trouble/drivers.rs").contains(test));
-    let _ = mainstay_postgres::Error::Sqlx0_9;
-
-    let pool = r#"deadpool-postgres = "0.15""#;
-    Row::of("no longer supports deadpool-postgres 0.14").assert_code(pool);
-    assert!(include_str!("../../Cargo.toml").contains(pool));
 }

@@ -1,4 +1,4 @@
-//! Steps for layers that `map_*` has replaced, or that several stacks share.
+//! Layers that `map_*` has replaced, or that several stacks share.
 
 use std::time::Duration;
 
@@ -14,11 +14,7 @@ use tokio::time::Instant;
 
 use crate::backend::Step::{Hangs, Resets, Responds, Succeeds};
 use crate::backend::{Backend, Call, READ, WRITE};
-use crate::changelog::Row;
 use crate::clients::{Client, boxed, client, http_stack, status_of, transport};
-use crate::step;
-
-const DERIVED: &str = "A stack derives its other defaults";
 
 /// Returns the seconds after which a hung write ends. A write has one attempt.
 async fn seconds_of_hung_write(stack: StackBuilder<HttpClient>) -> u64 {
@@ -34,7 +30,7 @@ async fn own_timeout_outlasts_a_shared_breakers_probe_lease() {
     let shared = BreakerLayer::http("bank", config).unwrap();
     let old = || Stack::client("reports").map_breaker(|_| shared.clone());
     assert_eq!(seconds_of_hung_write(old()).await, 5);
-    let stack = step!(Row::of(DERIVED), old() => .timeout(Duration::from_secs(30)));
+    let stack = old().timeout(Duration::from_secs(30));
     assert_eq!(seconds_of_hung_write(stack).await, 30);
 }
 
@@ -43,13 +39,12 @@ async fn own_deadline_ends_a_call_before_a_shared_timeout() {
     let shared = TimeoutLayer::http("bank", 60 * SECOND).unwrap();
     let old = || Stack::preset(Preset::Interactive, "search").map_timeout(|_| shared.clone());
     assert_eq!(seconds_of_hung_write(old()).await, 60);
-    let stack = step!(Row::of(DERIVED), old() => .deadline(Duration::from_secs(10)));
+    let stack = old().deadline(Duration::from_secs(10));
     assert_eq!(seconds_of_hung_write(stack).await, 10);
 }
 
 #[tokio::test(start_paused = true)]
 async fn setting_applies_once_the_new_layer_has_it() {
-    Row::of("A setting for a layer that `map_*`").assert_text("Give the setting to the new layer");
     let retry = |attempts: u32| RetryLayer::http("till", attempts).unwrap();
     http_stack()
         .retry(5)
@@ -80,9 +75,8 @@ async fn status_after_429(wrap: impl FnOnce(&Backend) -> Client) -> Option<u16> 
 }
 
 #[tokio::test(start_paused = true)]
-async fn resend_restores_the_post_of_a_layer_around_the_call() {
-    let row = Row::of("A retry layer follows only the quota");
-    let config = step!(row, RetryConfig::default() => .resend(Resend::RateLimited));
+async fn resend_gives_the_post_of_a_layer_around_the_call() {
+    let config = RetryConfig::default().resend(Resend::RateLimited);
     for (config, status) in [(RetryConfig::default(), 429), (config, 200)] {
         let retry = RetryLayer::http("till", config).unwrap();
         let quota = QuotaLayer::http("till", Rate::per_second(100)).unwrap();
@@ -94,8 +88,7 @@ async fn resend_restores_the_post_of_a_layer_around_the_call() {
 
 #[tokio::test(start_paused = true)]
 async fn not_run_keeps_a_shared_layer_from_resending_a_post() {
-    let row = Row::of("A retry layer from `map_retry` follows");
-    let config = step!(row, RetryConfig::default() => .resend(Resend::NotRun));
+    let config = RetryConfig::default().resend(Resend::NotRun);
     for (config, status) in [(RetryConfig::default(), 200), (config, 429)] {
         let shared = RetryLayer::http("till", config).unwrap();
         let stack = http_stack().map_retry(|_| shared.clone());
@@ -108,7 +101,6 @@ async fn not_run_keeps_a_shared_layer_from_resending_a_post() {
 
 #[tokio::test(start_paused = true)]
 async fn own_breaker_keeps_a_short_deadline_from_the_others() {
-    Row::of("A breaker from `map_breaker`").assert_text("Give that stack its own breaker");
     for (is_shared, state) in [(true, State::Open), (false, State::Closed)] {
         let shared = BreakerLayer::http("bank", BreakerConfig::default()).unwrap();
         let mut stack = Stack::client("till").deadline(10 * MS);
@@ -124,7 +116,6 @@ async fn own_breaker_keeps_a_short_deadline_from_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn settings_turn_on_a_breaker_that_reset_leaves_off() {
-    Row::of("`reset` and the end of `open_for`").assert_text("Turn it on in its settings");
     let registry = Registry::new();
     let off = BreakerConfig::default().enabled(false);
     let stack = http_stack()

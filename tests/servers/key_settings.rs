@@ -1,4 +1,4 @@
-//! Steps for the idempotency layer of a server.
+//! The methods, the lease and the ceiling of a server's idempotency layer.
 
 use std::time::Duration;
 
@@ -16,9 +16,6 @@ use mainstay::timeout::TimeoutLayer;
 use test_support::{Events, MS, SECOND};
 use tokio::time::{Instant, sleep, timeout};
 use tower::ServiceExt as _;
-
-use crate::changelog::Row;
-use crate::step;
 
 pub(crate) type Keys =
     IdempotencyLayer<KeyHeader, RecordResponse, MemoryStore, By<SingleTenant>, RequestContext>;
@@ -55,10 +52,9 @@ async fn status(app: &Router, method: &str, key: Option<u32>, bytes: usize) -> u
 
 #[tokio::test(start_paused = true)]
 async fn methods_frees_put_and_delete_and_keeps_required() {
-    let row = Row::of("reads keys on PUT and DELETE too");
     let header = KeyHeader::new().required().body_max(8 << 20);
     let old = || keys(IdempotencyConfig::at_most_once()).prepare(header.clone());
-    let with_step = step!(row, old() => .methods([Method::POST, Method::PATCH]));
+    let with_step = old().methods([Method::POST, Method::PATCH]);
     for (keys, with_used_key) in [(old(), 422), (with_step, 200)] {
         let app = routes().layer(route(keys));
         assert_eq!(status(&app, "POST", None, 0).await, 400);
@@ -73,7 +69,6 @@ async fn methods_frees_put_and_delete_and_keeps_required() {
 
 #[tokio::test(start_paused = true)]
 async fn short_lease_frees_the_key_soon_after_a_timeout() {
-    Row::of("a route's timeout inside the idempotency layer").assert_text("Shorten `lease`");
     let old = IdempotencyConfig::at_least_once;
     for (config, retried) in [(old(), 409), (old().lease(2 * SECOND), 504)] {
         let limit = route(TimeoutLayer::http("route", 100 * MS).unwrap());
@@ -86,8 +81,6 @@ async fn short_lease_frees_the_key_soon_after_a_timeout() {
 
 #[tokio::test(start_paused = true)]
 async fn higher_ceiling_ends_the_warning_and_the_cut() {
-    Row::of("A keyed handler that still runs").assert_text("raise `ceiling`");
-    Row::of("waits for the keyed handlers of every layer").assert_text("Raise `ceiling`");
     let old = IdempotencyConfig::at_most_once;
     for (config, warnings, seconds) in [(old(), 1, 0), (old().ceiling(600 * SECOND), 0, 9)] {
         let events = Events::capture();

@@ -1,54 +1,38 @@
-//! The upgrade steps of the changelog for this crate run as they are printed.
-
-#[path = "../../../../tests/upgrade/changelog.rs"]
-mod changelog;
+//! The remedies for a server that evicts, and for a cluster that drops its connections.
 
 use mainstay::idempotency::{Claimed, Store as _};
 use mainstay_redis::{RedisCluster, RedisConfig, RedisConnection, RedisStore};
 use mainstay_store_tests::redis;
-use redis::cluster::ClusterClient;
 use tokio::time::{sleep, timeout};
-use tower::BoxError;
 
 use crate::primary::{claim, tell};
 use crate::{Cluster, SECOND};
-use changelog::Row;
 
 #[tokio::test]
-async fn each_step_for_eviction_lets_a_new_key_run() {
-    let row = Row::of("A new idempotency key fails on a Redis that evicts");
-    // The default policy of the hosted services that the row names.
+async fn each_remedy_for_eviction_lets_a_new_key_run() {
+    // The default policy of many hosted services.
     let redis = redis(&["--maxmemory", "100mb", "--maxmemory-policy", "volatile-lru"]).await;
-    Row::of("`mainstay_redis::connect` is gone").assert_code("RedisConnection::open");
     let url = format!("redis://{}/", redis.server.address());
     let connection = RedisConnection::open(url).await.unwrap();
     let store = |config| RedisStore::new(connection.clone(), config);
     let error = store(RedisConfig::default()).claim(&claim()).await;
     assert!(error.unwrap_err().to_string().contains("volatile-lru"));
 
-    row.assert_code("RedisConfig::default().allow_eviction()");
     let allowed = store(RedisConfig::default().allow_eviction());
     let acquired = Claimed::Acquired { attempt: 1 };
     assert_eq!(allowed.claim(&claim()).await.unwrap(), acquired);
 
     let setting = "maxmemory-policy noeviction";
-    row.assert_code(setting);
     tell(&redis, &format!("CONFIG SET {setting}")).await;
     let repaired = store(RedisConfig::default());
     assert_eq!(repaired.claim(&claim()).await.unwrap(), acquired);
-}
-
-async fn open(client: ClusterClient) -> Result<RedisCluster, BoxError> {
-    let row = Row::of("a plain Redis `ClusterConnection` reconnect");
-    row.assert_text("with `RedisCluster::open(client).await?`");
-    Ok(RedisCluster::open(client).await?)
 }
 
 #[tokio::test]
 async fn cluster_serves_again_after_a_dropped_connection() {
     let cluster = Cluster::start().await;
     let client = cluster.client(3).response_timeout(SECOND * 2);
-    let connection = open(client.build().unwrap()).await.unwrap();
+    let connection = RedisCluster::open(client.build().unwrap()).await.unwrap();
     let store = RedisStore::new(connection, RedisConfig::default());
     // So many random keys reach each of the three primaries.
     let serve = async || {

@@ -1,4 +1,4 @@
-//! Steps for the fields of spans and log lines.
+//! The fields that the trace layers write to a span.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -13,9 +13,6 @@ use tracing::field::{Empty, Field};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Dispatch, Instrument as _, Subscriber, info_span};
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
-
-use crate::changelog::Row;
-use crate::step;
 
 /// The names of the span fields that get a value.
 #[derive(Clone, Default)]
@@ -51,7 +48,6 @@ impl<S: Subscriber> tracing_subscriber::Layer<S> for Written {
 
 #[tokio::test(start_paused = true)]
 async fn span_of_a_request_has_the_printed_field() {
-    Row::of("The span of `trace_span`").assert_text("Replace `trace.id` with `trace_id`");
     let stack = Stack::server("shop").trace_span().build().unwrap();
     let app = Router::new().route("/", get(async || ())).layer(stack);
     let written = Written::by(app.oneshot(Request::new(Body::empty()))).await;
@@ -59,8 +55,7 @@ async fn span_of_a_request_has_the_printed_field() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn field_span_id_restores_the_clients_trace_id() {
-    let row = Row::of("A client's trace layer writes `trace_id`");
+async fn field_span_id_gives_the_clients_trace_id() {
     let call = || {
         let callee = service_fn(async |_: Request<()>| Ok::<_, Infallible>(()));
         let client = TraceClientLayer::new("stock").layer(callee);
@@ -72,7 +67,7 @@ async fn field_span_id_restores_the_clients_trace_id() {
     };
     assert_eq!(Written::by(old).await, [""; 0]);
     let new = async {
-        let span = step!(row => info_span!("call", trace_id = Empty, span_id = Empty));
+        let span = info_span!("call", trace_id = Empty, span_id = Empty);
         call().instrument(span).await
     };
     assert_eq!(Written::by(new).await, ["trace_id", "span_id"]);

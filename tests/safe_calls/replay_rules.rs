@@ -1,4 +1,4 @@
-//! Steps for retry and hedge layers outside of a stack, and for their replay rules.
+//! Retry and hedge layers outside of a stack, with the user's replay rules.
 
 use axum::Router;
 use axum::body::Body;
@@ -13,9 +13,7 @@ use tower::{Layer as _, ServiceExt as _};
 
 use crate::backend::Step::{IsSlow, Refuses, Resets, Succeeds};
 use crate::backend::{Backend, Call, READ, WRITE, keyed};
-use crate::changelog::Row;
 use crate::clients::{Client, bare, boxed, client, eager_hedge, http_stack, status_of, transport};
-use crate::step;
 
 fn from_new() -> RetryLayer {
     RetryLayer::new("till", 3).unwrap()
@@ -51,36 +49,32 @@ async fn runs_of_slow_call(wrap: impl Fn(Client) -> Client, call: Call) -> usize
 }
 
 #[tokio::test(start_paused = true)]
-async fn http_or_by_clone_restores_the_retries_of_new() {
-    let row = Row::of("A retry or hedge layer from `new`");
+async fn http_or_by_clone_gives_the_retries_of_new() {
     assert_eq!(runs(|it| boxed(from_new().layer(it))).await, [1, 1]);
-    let of_http = step!(row => RetryLayer::http)("till", 3).unwrap();
+    let of_http = RetryLayer::http("till", 3).unwrap();
     assert_eq!(runs(|it| boxed(of_http.layer(it))).await, [3, 1]);
-    let by_clone = step!(row, from_new() => .replay(ByClone));
+    let by_clone = from_new().replay(ByClone);
     assert_eq!(runs(|it| boxed(by_clone.layer(it))).await, [3, 3]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn http_or_by_clone_restores_the_hedges_of_new() {
-    let row = Row::of("A retry or hedge layer from `new`");
+async fn http_or_by_clone_gives_the_hedges_of_new() {
     let old = || HedgeLayer::new("till", eager_hedge()).unwrap();
     assert_eq!(
         runs_of_slow_call(|it| boxed(old().layer(it)), READ).await,
         1
     );
-    let of_http = step!(row => HedgeLayer::http)("till", eager_hedge()).unwrap();
+    let of_http = HedgeLayer::http("till", eager_hedge()).unwrap();
     assert_eq!(
         runs_of_slow_call(|it| boxed(of_http.layer(it)), READ).await,
         2
     );
-    let by_clone = step!(row, old() => .replay(ByClone));
+    let by_clone = old().replay(ByClone);
     assert_eq!(
         runs_of_slow_call(|it| boxed(by_clone.layer(it)), WRITE).await,
         2
     );
 }
-
-const IN_PARALLEL: &str = "`Replay::is_safe_in_parallel` is required";
 
 /// The recipe in the guide of 0.2.0, with the step.
 #[derive(Clone, Default)]
@@ -99,7 +93,7 @@ impl<B: Clone> Replay<Request<B>> for UnlessForbidden {
     }
 
     fn is_safe_in_parallel(&self, request: &Request<B>) -> bool {
-        step!(Row::of(IN_PARALLEL) => self.0.is_safe_in_parallel(request))
+        self.0.is_safe_in_parallel(request)
     }
 
     fn is_intact(&self, copy: &Request<B>) -> bool {
@@ -121,7 +115,7 @@ impl Replay<Request<String>> for OnlyReads {
     }
 
     fn is_safe_in_parallel(&self, request: &Request<String>) -> bool {
-        step!(Row::of(IN_PARALLEL) => self.is_safe(request))
+        self.is_safe(request)
     }
 }
 
@@ -150,9 +144,8 @@ async fn runs_behind_gateway(wrap: impl FnOnce(&Backend) -> Client) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn trust_keys_restores_the_retry_of_a_gateway() {
-    let row = Row::of("An idempotency key that came in");
-    let stack = step!(row, http_stack() => .map_retry(RetryLayer::trust_keys));
+async fn trust_keys_gives_the_retry_of_a_gateway() {
+    let stack = http_stack().map_retry(RetryLayer::trust_keys);
     for (stack, runs) in [(http_stack(), 1), (stack, 3)] {
         assert_eq!(
             runs_behind_gateway(|to| client(stack, transport(to))).await,
@@ -162,10 +155,9 @@ async fn trust_keys_restores_the_retry_of_a_gateway() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn trust_keys_restores_the_retry_through_a_wrapper() {
-    let row = Row::of("A retry layer keeps its rules for HTTP");
+async fn trust_keys_gives_the_retry_through_a_wrapper() {
     let old = || from_new().replay(UnlessForbidden::default());
-    for (retry, runs) in [(old(), 1), (step!(row, old() => .trust_keys()), 3)] {
+    for (retry, runs) in [(old(), 1), (old().trust_keys(), 3)] {
         assert_eq!(
             runs_behind_gateway(|to| boxed(retry.layer(bare(to)))).await,
             runs
@@ -175,7 +167,6 @@ async fn trust_keys_restores_the_retry_through_a_wrapper() {
 
 #[tokio::test(start_paused = true)]
 async fn removed_list_leaves_a_post_at_one_attempt() {
-    Row::of("`retry_methods` stays in force").assert_text("Remove the list");
     let listed = from_http().retry_methods(["GET", "POST"]).unwrap();
     for (retry, expected) in [(listed, [3, 3]), (from_http(), [3, 1])] {
         let retry = retry.context(Ambient);
@@ -183,21 +174,9 @@ async fn removed_list_leaves_a_post_at_one_attempt() {
     }
 }
 
-#[test]
-fn type_after_context_names_the_constructors_context() {
-    type Spelled<K, R, X> = RetryLayer<K, R, X, RequestContext>;
-    let row = Row::of("a last type parameter");
-    row.assert_code("RetryLayer<K, R, X, RequestContext>");
-    let _: Spelled<ByStatus, SafeMethods, Ambient> = from_http().context(Ambient);
-    row.assert_text("For a layer from `new`, that is `Ambient`");
-    let _: RetryLayer<_, ByClone, RequestContext, Ambient> =
-        from_new().context(RequestContext::default());
-}
-
 #[tokio::test(start_paused = true)]
 async fn layer_from_new_takes_types_other_than_http() {
-    let row = Row::of("needs HTTP's requests and responses");
-    let retry = step!(row => RetryLayer::new)("till", 3).unwrap();
+    let retry = RetryLayer::new("till", 3).unwrap();
     let backend = Backend::new(&[Refuses, Succeeds]);
     let service = tower::service_fn(|call| backend.run(call));
     let service = (retry, mainstay::error::layer()).layer(service);

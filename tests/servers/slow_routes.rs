@@ -1,4 +1,4 @@
-//! Steps for keyed handlers that outlive their callers under a bulkhead.
+//! Keyed handlers that outlive their callers under a bulkhead.
 
 use std::future::pending;
 use std::io;
@@ -19,14 +19,10 @@ use mainstay::stack::Stack;
 use test_support::{MS, SECOND};
 use tokio::time::{sleep, timeout};
 
-use crate::changelog::Row;
-use crate::keys::{Keys, post, routes};
-use crate::step;
-
-const OUTLIVED: &str = "While as many keyed handlers have outlived";
+use crate::key_settings::{Keys, post, routes};
 
 fn keys() -> Keys {
-    crate::keys::keys(IdempotencyConfig::at_most_once())
+    crate::key_settings::keys(IdempotencyConfig::at_most_once())
 }
 
 fn with_keys_in_stack(routes: Router, bulkhead: impl Into<BulkheadConfig>) -> Router {
@@ -57,13 +53,10 @@ async fn bulkhead_with_frees_key_spares_payments_and_keys() {
     let app = |export| with_keys_in_stack(routes().route("/export", export), 4);
     assert_eq!(busy_minute(app(export())).await, (Some(503), 6));
 
-    let row = Row::of(OUTLIVED);
     let limit = BulkheadLayer::http("export", 2).unwrap();
-    let slow = step!(row, export() =>
-        .layer((RespondLayer::new().frees_key(), limit, error::layer())));
+    let slow = export().layer((RespondLayer::new().frees_key(), limit, error::layer()));
     assert_eq!(busy_minute(app(slow)).await, (Some(200), 6));
 
-    row.assert_text("A plain `route(limit)` uses up the key");
     let limit = BulkheadLayer::http("export", 2).unwrap();
     assert_eq!(
         busy_minute(app(export().layer(route(limit)))).await,
@@ -83,13 +76,12 @@ async fn bulkhead_before_a_routes_keys_spares_payments() {
 
     let (limit, keys) = (BulkheadLayer::http("export", 2).unwrap(), keys());
     let others = keys.clone();
-    let slow = step!(Row::of(OUTLIVED), export() => .layer(route((limit, keys))));
+    let slow = export().layer(route((limit, keys)));
     assert_eq!(busy_minute(app(others, slow)).await, (Some(200), 6));
 }
 
 #[tokio::test(start_paused = true)]
 async fn queue_survives_disconnects_only_with_spare_permits() {
-    Row::of(OUTLIVED).assert_text("Size the bulkhead for all running handlers");
     for (permits, status) in [(2, 503), (3, 200)] {
         let bulkhead = BulkheadConfig::from(permits)
             .queue(20)
@@ -103,7 +95,6 @@ async fn queue_survives_disconnects_only_with_spare_permits() {
 
 #[tokio::test(start_paused = true)]
 async fn work_in_run_once_or_a_task_blocks_no_key() {
-    Row::of(OUTLIVED).assert_text("Leave work running with `RunOnce` or `tokio::spawn`");
     for (way, started) in [("call", 1), ("task", 3), ("once", 3)] {
         let mails = Arc::new(AtomicU32::new(0));
         let counter = Arc::clone(&mails);
@@ -145,7 +136,7 @@ async fn abandoned_handlers(permits: u32, config: IdempotencyConfig) -> usize {
     let stack = Stack::server("shop")
         .rate(rate.key(client))
         .bulkhead(permits);
-    let routes = routes().layer(route(crate::keys::keys(config)));
+    let routes = routes().layer(route(crate::key_settings::keys(config)));
     let app = routes.layer(stack.build().unwrap());
     let mut handlers = 0;
     for keys in [0..5, 5..13, 100..101, 101..109] {
@@ -156,8 +147,7 @@ async fn abandoned_handlers(permits: u32, config: IdempotencyConfig) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn smaller_bulkhead_or_executions_restores_the_bound() {
-    Row::of("One client's abandoned handlers").assert_text("Lower the bulkhead, or `executions`");
+async fn smaller_bulkhead_or_executions_gives_the_bound() {
     let old = IdempotencyConfig::at_most_once;
     let without_step = abandoned_handlers(8, old()).await;
     assert!((16..32).contains(&without_step), "{without_step}");

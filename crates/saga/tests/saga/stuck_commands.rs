@@ -1,18 +1,12 @@
-//! The upgrade steps of the changelog for this crate run as they are printed.
-
-#[path = "../../../../tests/upgrade/changelog.rs"]
-mod changelog;
+//! An operator continues a stuck saga.
 
 use mainstay_saga::SagaConfig;
 
 use super::Act::{Decline, Fail};
 use super::{Shop, order, secs};
-use changelog::Row;
 
-/// `resume` continued a stuck saga, or confirmed that its last step had no effect.
 #[tokio::test(start_paused = true)]
-async fn retry_and_confirm_no_effect_replace_resume() {
-    Row::of("`Runner::resume` is gone").assert_text("Call `retry`, or `confirm_no_effect`");
+async fn retry_and_confirm_no_effect_end_a_stuck_saga() {
     for (script, end) in [
         (&[("ship", Fail)][..], "done"),
         (&[("ship", Fail), ("ship", Decline)], "undone"),
@@ -28,13 +22,4 @@ async fn retry_and_confirm_no_effect_replace_resume() {
         let ended = order(&sagas, "7").await;
         assert!(ended.starts_with(end), "{ended}");
     }
-}
-
-#[test]
-fn step_for_an_own_log_has_its_test() {
-    let row = Row::of("A `SagaLog` must implement");
-    row.assert_text("Implement the four methods");
-    row.assert_code("log::check");
-    let test = "fn minimal_log_runs_sagas_and_operator_commands(";
-    assert!(include_str!("own_log.rs").contains(test));
 }

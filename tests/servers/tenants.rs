@@ -1,4 +1,4 @@
-//! Steps for the tenants of an idempotency layer and of a `RunOnce`, and for the shop's payments.
+//! The tenants of an idempotency layer and of a `RunOnce`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
@@ -18,11 +18,7 @@ use mainstay::stack::Stack;
 use test_support::SECOND;
 use tokio::time::sleep;
 
-use crate::changelog::Row;
-use crate::keys::{Keys, post, routes};
-use crate::step;
-
-const NEW_IS_GONE: &str = "`RunOnce::new` is gone";
+use crate::key_settings::{Keys, post, routes};
 
 /// The keys under which 0.3.0 stored `order-7` of `RunOnce::new("receipts", ..)`.
 const KEY_WITHOUT_A_TENANT: &str =
@@ -43,8 +39,8 @@ async fn assert_stored(once: &Once, hex: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn single_tenant_behaves_as_new_did_and_keeps_its_keys() {
-    let create = step!(Row::of(NEW_IS_GONE) => RunOnce::single_tenant);
+async fn single_tenant_keeps_its_keys() {
+    let create = RunOnce::single_tenant;
     let config = IdempotencyConfig::at_most_once();
     let once = create("receipts", config, MemoryStore::default()).unwrap();
     assert_eq!(receipt(&once, "order-7", "first").await, "first");
@@ -57,22 +53,20 @@ async fn single_tenant_behaves_as_new_did_and_keeps_its_keys() {
 
 #[tokio::test(start_paused = true)]
 async fn multi_tenant_ends_the_leak_and_runs_a_key_once_more() {
-    let row = Row::of(NEW_IS_GONE);
-    row.assert_text("A key that gets its first tenant is a new key");
     let (config, store) = (IdempotencyConfig::at_most_once(), MemoryStore::default());
     let before = RunOnce::single_tenant("receipts", config, store.clone()).unwrap();
     let key = "order-7";
     assert_eq!(receipt(&before, key, "ann 1").await, "ann 1");
     assert_eq!(receipt(&before, key, "bob 1").await, "ann 1", "the leak");
 
-    let create = step!(row => RunOnce::multi_tenant);
+    let create = RunOnce::multi_tenant;
     let after = create("receipts", config, store).unwrap();
     for (user, text, expected) in [
         ("bob", "bob 2", "bob 2"),
         ("ann", "ann 2", "ann 2"), // a duplicate of a call from before the change
         ("ann", "ann 3", "ann 2"),
     ] {
-        let key = step!(row => CallKey::new(key).tenant(user));
+        let key = CallKey::new(key).tenant(user);
         assert_eq!(receipt(&after, key, text).await, expected);
     }
     assert_stored(&after, KEY_OF_ANN).await;
@@ -112,7 +106,6 @@ async fn abandoned_handlers(permits: u32, config: IdempotencyConfig) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn smaller_bulkhead_or_executions_bounds_two_scopes() {
-    Row::of("One scope's abandoned handlers").assert_text("Lower the bulkhead, or `executions`");
     let old = IdempotencyConfig::at_most_once;
     let without_step = abandoned_handlers(8, old()).await;
     assert!((16..32).contains(&without_step), "{without_step}");
@@ -122,7 +115,6 @@ async fn smaller_bulkhead_or_executions_bounds_two_scopes() {
 
 #[tokio::test(start_paused = true)]
 async fn half_of_executions_keeps_the_old_limit_despite_hangs() {
-    Row::of("may exceed `executions` by a quarter").assert_text("halve `executions`");
     for (executions, expected) in [(16, 24), (8, 12)] {
         let app = server(100, IdempotencyConfig::default().executions(executions));
         let mut handlers = 0;

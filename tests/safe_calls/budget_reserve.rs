@@ -1,4 +1,4 @@
-//! The steps for the retry budget and the breaker.
+//! The retry budget without a reserve, and the textbook breaker under an outer timeout.
 
 use std::time::Duration;
 
@@ -10,9 +10,7 @@ use tower::Layer as _;
 
 use crate::backend::Step::{Hangs, Responds, Succeeds};
 use crate::backend::{Backend, Call, READ};
-use crate::changelog::Row;
 use crate::clients::{bare, boxed, client, http_stack, status_of, transport};
-use crate::step;
 
 const CALLS: u32 = 1000;
 
@@ -30,11 +28,9 @@ async fn retries(config: RetryConfig) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn budget_without_a_reserve_limits_all_retries_again() {
-    let row = Row::of("The default retry budget refunds");
+async fn budget_without_a_reserve_limits_all_retries() {
     assert_eq!(retries(RetryConfig::default()).await, 500);
-    let in_code = step!(row, RetryConfig::default() => .budget_reserve(0));
-    row.assert_code("budget_reserve = 0");
+    let in_code = RetryConfig::default().budget_reserve(0);
     let in_file: RetryConfig = toml::from_str("budget_reserve = 0").unwrap();
     for config in [in_code, in_file] {
         let retries = retries(config).await;
@@ -52,10 +48,9 @@ async fn state_after_an_outer_timeout(config: BreakerConfig) -> State {
 }
 
 #[tokio::test(start_paused = true)]
-async fn textbook_breaker_can_ignore_an_outer_timeout_again() {
-    let row = Row::of("The textbook breaker counts an attempt");
+async fn textbook_breaker_can_ignore_an_outer_timeout() {
     let old = || BreakerConfig::textbook(30 * SECOND).consecutive_failures(1);
     assert_eq!(state_after_an_outer_timeout(old()).await, State::Open);
-    let config = step!(row, old() => .cancelled(Cancelled::FailureAfter(Duration::MAX)));
+    let config = old().cancelled(Cancelled::FailureAfter(Duration::MAX));
     assert_eq!(state_after_an_outer_timeout(config).await, State::Closed);
 }

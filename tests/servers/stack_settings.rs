@@ -1,4 +1,4 @@
-//! Steps for the stack of a server.
+//! Deadlines, drains and gRPC rejections of a server's stack.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,9 +21,7 @@ use tonic::{Code, Status, Streaming};
 use tower::util::MapRequestLayer;
 use tower::{ServiceExt as _, service_fn};
 
-use crate::changelog::Row;
-use crate::keys::routes;
-use crate::step;
+use crate::key_settings::routes;
 
 fn server() -> StackBuilder<HttpServer> {
     Stack::server("shop")
@@ -40,9 +38,8 @@ async fn status_with_short_deadline(app: Router) -> StatusCode {
 }
 
 #[tokio::test(start_paused = true)]
-async fn read_deadline_on_each_stack_restores_the_504() {
-    let row = Row::of("`Stack::server` ignores a caller's deadline");
-    let reading = || step!(row, server() => .read_deadline());
+async fn read_deadline_on_each_stack_gives_the_504() {
+    let reading = || server().read_deadline();
     assert_eq!(
         status_with_short_deadline(behind(server(), routes())).await,
         200
@@ -50,7 +47,6 @@ async fn read_deadline_on_each_stack_restores_the_504() {
     let inner = behind(reading(), routes());
     assert_eq!(status_with_short_deadline(inner.clone()).await, 504);
 
-    row.assert_text("to each server stack that the request passes");
     assert_eq!(
         status_with_short_deadline(behind(server(), inner.clone())).await,
         200
@@ -77,19 +73,17 @@ async fn chunks_read(app: Router) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn concurrency_of_zero_leaves_an_upload_unread() {
-    let row = Row::of("drain axum's unread request bodies");
     let rejecting = || Router::new().fallback(async || StatusCode::UNAUTHORIZED);
     let old = behind(server(), rejecting());
     assert_eq!(chunks_read(old.clone()).await, 9);
-    let stack = step!(row, server() => .drain_concurrency(0));
+    let stack = server().drain_concurrency(0);
     assert_eq!(chunks_read(behind(stack, rejecting())).await, 0);
-    let outer = step!(row => DrainBodyLayer::new().concurrency(0));
+    let outer = DrainBodyLayer::new().concurrency(0);
     assert_eq!(chunks_read(old.layer(outer)).await, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_the_second_layer_runs_without_the_first_call() {
-    Row::of("A second `around_handler`").assert_text("Delete the first call");
     let stamp = |name: &'static str| {
         MapRequestLayer::new(move |mut request: Request| {
             request.headers_mut().append("stamp", name.parse().unwrap());
@@ -112,9 +106,7 @@ async fn only_the_second_layer_runs_without_the_first_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn content_type_restores_the_grpc_status_of_a_rejection() {
-    let row = Row::of("A gRPC stack rejects a request of another protocol");
-    row.assert_code("content-type: application/grpc");
+async fn content_type_gives_the_grpc_status_of_a_rejection() {
     let stack = Stack::grpc_server("shop").timeout(MS).build().unwrap();
     let app = routes().layer(stack);
     let with_step = Request::post("/1").header("content-type", "application/grpc");
@@ -141,7 +133,6 @@ async fn count(mut upload: Streaming<Bytes>, has_step: bool) -> Result<u32, Code
 
 #[tokio::test(start_paused = true)]
 async fn aborted_as_the_end_keeps_a_cancelled_upload() {
-    Row::of("A cancelled gRPC request stream").assert_text("Treat `ABORTED` as the stream's end");
     for (has_step, expected) in [(false, Err(Code::Aborted)), (true, Ok(2))] {
         let (results, mut result) = mpsc::unbounded_channel();
         let method = service_fn(move |request: tonic::Request<Streaming<Bytes>>| {

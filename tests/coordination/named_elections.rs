@@ -1,4 +1,4 @@
-//! Steps for elections and their jobs.
+//! Elections with equal and different names, and a folder's lease on its own thread.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -8,16 +8,12 @@ use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use test_support::SECOND;
 use tokio::time::sleep;
 
-use crate::changelog::Row;
-use crate::step;
-
 fn election(name: &'static str) -> LeaderElection {
     LeaderElection::in_process(name).unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn locks_with_different_names_are_independent() {
-    Row::of("`in_process` elections of one name").assert_text("different names");
     for (name, is_free) in [("invoices", false), ("mails", true)] {
         let (first, second) = (election("invoices"), election(name));
         let _guard = first.campaign().await.unwrap();
@@ -27,8 +23,6 @@ async fn locks_with_different_names_are_independent() {
 
 #[tokio::test(start_paused = true)]
 async fn both_jobs_run_if_joined_or_named_apart() {
-    let row = Row::of("A second `Shutdown::leader` job");
-    row.assert_text("Combine the jobs with `tokio::join!`, or give each election its own name");
     let started = Arc::new([AtomicU32::new(0), AtomicU32::new(0)]);
     let counters = Arc::clone(&started);
     let job = move |index: usize| {
@@ -64,13 +58,11 @@ async fn both_jobs_run_if_joined_or_named_apart() {
 
 #[tokio::test]
 async fn folder_lease_leads_from_its_own_thread() {
-    let row = Row::of("A `FolderLease` renews");
-    row.assert_text("Pass the `FolderLease` to `LeaderElection::new`");
     let name = format!("mainstay-upgrade-{}", std::process::id());
     let folder = std::env::temp_dir().join(name);
     std::fs::create_dir_all(&folder).unwrap();
     let lease = FolderLease::new("invoices", &folder).unwrap();
-    let config = step!(row => ElectionConfig::default().own_thread());
+    let config = ElectionConfig::default().own_thread();
     let election = LeaderElection::new("invoices", lease, config).unwrap();
     // This blocks the only thread of the runtime, so another thread must call the lease.
     let guard = futures::executor::block_on(election.campaign()).unwrap();

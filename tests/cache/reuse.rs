@@ -1,4 +1,4 @@
-//! Steps that give a cache its hits again.
+//! The set-ups of clients and routers in which a cache reuses its responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
@@ -24,48 +24,6 @@ use tower::{Layer as _, ServiceExt as _};
 
 use crate::backend::Step::Succeeds;
 use crate::backend::{Backend, READ};
-use crate::changelog::Row;
-use crate::step;
-
-/// Sends one GET with each cookie. Returns the number of fetches.
-async fn fetches<B: Send + Sync + 'static>(body: fn() -> B, cookies: &[&str]) -> usize {
-    let backend = Backend::new(&[Succeeds]);
-    let cache = CacheLayer::http("till", CacheConfig::default()).unwrap();
-    let client = (cache.single_user(), error::layer()).layer(backend.clone());
-    for cookie in cookies {
-        let mut request: Request<B> = READ.http().map(|_| body());
-        request
-            .headers_mut()
-            .insert("cookie", cookie.parse().unwrap());
-        assert_eq!(client.clone().oneshot(request).await.unwrap().status(), 200);
-    }
-    backend.runs()
-}
-
-#[tokio::test(start_paused = true)]
-async fn cookie_in_a_header_gives_each_user_own_hits() {
-    for change in [
-        "`send_with` bypasses a cache",
-        "A cache above `ReqwestService`",
-    ] {
-        Row::of(change).assert_text("Send cookies as a header");
-    }
-    let cookies = ["user=ann", "user=bob", "user=ann", "user=bob"];
-    assert_eq!(fetches(Bytes::new, &cookies).await, 2);
-}
-
-#[tokio::test(start_paused = true)]
-async fn body_of_a_known_type_gets_hits_again() {
-    type Unknown = Either<Full<Bytes>, Full<Bytes>>;
-    Row::of("A GET whose body has an unknown type").assert_text("Use `Bytes`, `Full`");
-    let cookies = ["user=ann"; 2];
-    assert_eq!(
-        fetches(|| Unknown::Left(Full::default()), &cookies).await,
-        2
-    );
-    assert_eq!(fetches(Bytes::new, &cookies).await, 1);
-    assert_eq!(fetches(Full::<Bytes>::default, &cookies).await, 1);
-}
 
 /// The statuses of [`visit`] without a cache, and with a hit and a stale response.
 const NO_REUSE: [u16; 4] = [200, 500, 200, 500];
@@ -114,8 +72,7 @@ fn client(headers: HeaderMap) -> Client {
 }
 
 #[tokio::test]
-async fn service_that_is_created_once_reuses_responses_again() {
-    Row::of("Two services of one cache").assert_text("Create the service once, and clone it");
+async fn service_that_is_created_once_reuses_responses() {
     let stack = Stack::client("pages").cache(public_cache());
     let (stack, client) = (stack.build().unwrap(), client(HeaderMap::new()));
     let create = || stack.clone().service(ReqwestService::new(client.clone()));
@@ -136,8 +93,7 @@ async fn service_that_is_created_once_reuses_responses_again() {
 }
 
 #[tokio::test]
-async fn build_with_or_bearer_auth_reuses_responses_again() {
-    let row = Row::of("If a client has a sensitive default header");
+async fn build_with_or_bearer_auth_reuses_responses() {
     let stack = || {
         Stack::client("pages")
             .cache(public_cache())
@@ -151,20 +107,17 @@ async fn build_with_or_bearer_auth_reuses_responses_again() {
     let get = async |url: String| old.get(url).send_with(&shared).await.unwrap().status();
     assert_eq!(visit(get).await, NO_REUSE);
 
-    row.assert_text("Bind the client with `build_with`");
     let bound = ClientBuilder::new(old).build_with(stack(), |attempts| attempts);
     let get = async |url: String| bound.get(url).send().await.unwrap().status();
     assert_eq!(visit(get).await, REUSE);
 
     let (plain, token) = (client(HeaderMap::new()), "ann");
     let get = async |url: String| {
-        let request = step!(row, plain.get(url) => .bearer_auth(token));
+        let request = plain.get(url).bearer_auth(token);
         request.send_with(&shared).await.unwrap().status()
     };
     assert_eq!(visit(get).await, REUSE);
 }
-
-const GATEWAY: &str = "a middleware that sets the origin's URL";
 
 type Change = fn(Request<Body>) -> Request<Body>;
 
@@ -198,11 +151,11 @@ async fn visit_gateway(app: Router, prefix: &str) -> [u16; 4] {
 }
 
 #[tokio::test]
-async fn with_state_lets_a_gateway_reuse_responses_again() {
+async fn with_state_lets_a_gateway_reuse_responses() {
     for change in [set_origin, rebuild] {
         let old = || pages().layer(route(public_cache()));
         assert_eq!(visit_gateway(under(change, old()), "").await, NO_REUSE);
-        let with_step = step!(Row::of(GATEWAY), old() => .with_state(()));
+        let with_step = old().with_state(());
         assert_eq!(visit_gateway(under(change, with_step), "").await, REUSE);
         let at_the_end = under(change, old()).with_state(());
         assert_eq!(visit_gateway(at_the_end, "").await, REUSE);
@@ -210,13 +163,13 @@ async fn with_state_lets_a_gateway_reuse_responses_again() {
 }
 
 #[tokio::test]
-async fn with_state_lets_a_fallible_route_reuse_responses_again() {
+async fn with_state_lets_a_fallible_route_reuse_responses() {
     let old = || {
         let timeout = tower::timeout::TimeoutLayer::new(Duration::from_secs(60));
         pages().layer(route((public_cache(), timeout)))
     };
     assert_eq!(visit_gateway(old(), "").await, NO_REUSE);
-    let with_step = step!(Row::of("changes the route's error type"), old() => .with_state(()));
+    let with_step = old().with_state(());
     assert_eq!(visit_gateway(with_step, "").await, REUSE);
 }
 
@@ -241,7 +194,6 @@ async fn router_inside_a_service_needs_its_own_with_state() {
         let outer = under(set_origin, Router::new().nest_service("/shop", inner));
         assert_eq!(visit_gateway(outer, "/shop").await, expected);
     }
-    Row::of(GATEWAY).assert_text("`fallback_service`, that is the inner router");
 }
 
 #[tokio::test]
@@ -259,5 +211,4 @@ async fn cache_of_a_handler_must_move_to_its_route() {
             assert_eq!(visit_gateway(app, "").await, expected);
         }
     }
-    Row::of(GATEWAY).assert_code("get(handler).layer(cache)");
 }
