@@ -50,14 +50,6 @@ mod no_proxy {
     include!("../../../../examples/recipes/no_proxy.rs");
 }
 
-mod older_reqwest {
-    mod tests;
-
-    use reqwest_0_12 as reqwest;
-
-    include!("../../../../examples/recipes/reqwest_0_12.rs");
-}
-
 /// Returns the URL of the server.
 pub(crate) async fn serve_locally(app: axum::Router) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
