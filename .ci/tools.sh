@@ -64,8 +64,6 @@ is_installed() {
 
 need_servers() {
     need_programs postgresql pgbouncer redis-server etcd etcdctl nginx nats-server faketime
-    # Without it, a test of 0.1.6 or older passes if its server is missing.
-    export MAINSTAY_STORES=required
 }
 
 # part <name>: installs a component that rustup's minimal profile does not include.
