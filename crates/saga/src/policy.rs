@@ -205,15 +205,10 @@ impl Policy {
             Outcome::Declined(reason) if may_undo && (has_undo || !progress.unsure) => {
                 start_undo(progress, reason)
             }
-            Outcome::Declined(reason) if may_undo => {
-                // Part of the stored form: a process of version 0.1 may share the log, and its
-                // `resume` needs this value. The commands of this version ignore the flag.
-                progress.unsure = false;
-                Next::Stuck(format!(
-                    "declined after an attempt with an unknown outcome; \
-                     ask the participant whether the step has happened: {reason}"
-                ))
-            }
+            Outcome::Declined(reason) if may_undo => Next::Stuck(format!(
+                "declined after an attempt with an unknown outcome; \
+                 ask the participant whether the step has happened: {reason}"
+            )),
             Outcome::Declined(reason)
             | Outcome::DeclinedForGood(reason)
             | Outcome::Unknown(reason) => {
