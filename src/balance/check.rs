@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use std::mem::DropGuard;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -126,7 +127,10 @@ impl<S: Clone + Send + 'static> ActiveCheck<S> {
     }
 
     async fn run(self: Arc<Self>, pool: Weak<Pool<S>>, shared: Arc<Shared>) {
-        let _running = RunningGuard::new(&shared);
+        let set_running = |is_on| shared.change(|policy, now| policy.set_active_checks(is_on, now));
+        set_running(true);
+        // Once this task ends, nothing would update the results of the checks.
+        let _running = DropGuard::new(false, set_running);
         // Each check has its own task, so that a hang or a panic does not delay the other checks.
         let (mut tasks, mut targets) = (JoinSet::new(), HashMap::new());
         while let Some(endpoints) = pool.upgrade().map(|pool| pool.endpoints()) {
@@ -193,22 +197,5 @@ impl<S> fmt::Debug for ActiveCheck<S> {
             .field("timeout", &self.timeout)
             .field("threshold", &self.threshold)
             .finish_non_exhaustive()
-    }
-}
-
-/// Discards the check results when the check task ends, because nothing would update them.
-struct RunningGuard<'a>(&'a Shared);
-
-impl<'a> RunningGuard<'a> {
-    fn new(shared: &'a Shared) -> Self {
-        shared.change(|policy, now| policy.set_active_checks(true, now));
-        Self(shared)
-    }
-}
-
-impl Drop for RunningGuard<'_> {
-    fn drop(&mut self) {
-        self.0
-            .change(|policy, now| policy.set_active_checks(false, now));
     }
 }

@@ -1,6 +1,7 @@
 //! Handles messages to an acceptor that is shared by the clones of its service, and requests that
 //! wait until its lease is released.
 
+use std::mem::DropGuard;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -181,22 +182,6 @@ impl Waiters {
     }
 }
 
-/// Increments the gauge while it exists.
-struct WaitingGauge<'a>(&'a Gauge);
-
-impl<'a> WaitingGauge<'a> {
-    fn new(gauge: &'a Gauge) -> Self {
-        gauge.increment(1.0);
-        Self(gauge)
-    }
-}
-
-impl Drop for WaitingGauge<'_> {
-    fn drop(&mut self) {
-        self.0.decrement(1.0);
-    }
-}
-
 /// Waits until the lease is released, for at most `within` and the remaining time of the lease. The
 /// acceptor's lock is free during the wait.
 pub(super) async fn wait(shared: Arc<Shared>, within: Duration) -> ResponseResult {
@@ -207,7 +192,8 @@ pub(super) async fn wait(shared: Arc<Shared>, within: Duration) -> ResponseResul
     let Ok(_permit) = shared.waiters.permits.try_acquire() else {
         return Ok(LeaseResponse::Silence);
     };
-    let _waiting = WaitingGauge::new(&shared.waiters.waiting);
+    shared.waiters.waiting.increment(1.0);
+    let _waiting = DropGuard::new(&shared.waiters.waiting, |gauge| gauge.decrement(1.0));
     let response = timeout(within, until_free(&shared)).await;
     response.unwrap_or(Ok(LeaseResponse::Silence))
 }
