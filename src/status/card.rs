@@ -6,14 +6,14 @@ use serde_json::Value;
 
 use crate::layer::{DryRunCounts, LayerStats};
 
-use super::chart::Charts;
+use super::chart::charts;
 use super::overview::{Keys, StackView};
 use super::page::Headline;
 use super::part::PartView;
-use super::problems::{KEYS_MAX, Reasons};
+use super::problems::{KEYS_MAX, reasons};
 use super::text::Escaped;
 use super::traffic::Traffic;
-use super::units::{Amount, Latency, Share};
+use super::units::{Latency, Share, amount};
 
 impl Display for StackView {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -79,7 +79,7 @@ impl StackView {
         f.write_str("<dl>")?;
         let traffic = self.recent.as_ref();
         if let Some(traffic) = traffic.filter(|traffic| !traffic.reasons.is_empty()) {
-            write!(f, "<dt>reasons</dt><dd>{}</dd>", Reasons(traffic))?;
+            write!(f, "<dt>reasons</dt><dd>{}</dd>", reasons(traffic))?;
         }
         // For a `PerKeyLayer`, `parts` has the layers of the stack that all keys beyond its
         // capacity share.
@@ -171,7 +171,7 @@ impl Display for Traffic {
         let share = Share(self.failed, self.calls);
         f.write_str(r#"<ul class="figures">"#)?;
         for (class, value, label) in [
-            ("", Amount(self.calls_per_second).to_string(), "calls/s"),
+            ("", amount(self.calls_per_second).to_string(), "calls/s"),
             (class(failed, "bad"), share.to_string(), "failed"),
             (class(slow, "warn"), latency(self.p50), "p50"),
             (class(slow, "warn"), latency(self.p99), "p99"),
@@ -181,7 +181,7 @@ impl Display for Traffic {
                 r#"<li><b class="{class}">{value}</b> <small>{label}</small></li>"#
             )?;
         }
-        write!(f, "</ul>{}", Charts(&self.chart))
+        write!(f, "</ul>{}", charts(&self.chart))
     }
 }
 
@@ -211,7 +211,7 @@ fn write_key_list<'a>(
         let headline = Headline::of_stack(key.state);
         write!(f, "<li><h4>{} {headline}</h4><p>", key.name)?;
         if let Some(traffic) = &key.recent {
-            let rate = Amount(traffic.calls_per_second);
+            let rate = amount(traffic.calls_per_second);
             let failed = Share(traffic.failed, traffic.calls);
             write!(f, "{rate} calls/s, {failed} failed")?;
             if let Some(p99) = traffic.p99 {

@@ -89,7 +89,7 @@ fn explain_calls(f: &mut Formatter<'_>, traffic: &Traffic, is_open: bool) -> fmt
     }
     f.write_str(r#"<small class="why">"#)?;
     if traffic.failing.is_some() {
-        write!(f, " Last minute: {}.", Reasons(traffic))?;
+        write!(f, " Last minute: {}.", reasons(traffic))?;
     }
     if let Some(age) = traffic.failing.and(traffic.recovered) {
         write!(f, " No failure for {age}.")?;
@@ -114,15 +114,13 @@ fn explain_keys(f: &mut Formatter<'_>, keys: &Keys) -> fmt::Result {
     Ok(())
 }
 
-/// The shares of the calls that did not succeed, by reason.
-pub(super) struct Reasons<'a>(pub(super) &'a Traffic);
-
-impl Display for Reasons<'_> {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        for (at, (reason, calls)) in self.0.reasons.iter().enumerate() {
-            let share = Share(*calls, self.0.calls);
+/// Shows the shares of the calls that did not succeed, by reason.
+pub(super) fn reasons(traffic: &Traffic) -> impl Display {
+    fmt::from_fn(|f| {
+        for (at, (reason, calls)) in traffic.reasons.iter().enumerate() {
+            let share = Share(*calls, traffic.calls);
             write!(f, "{}{share} {reason}", if at == 0 { "" } else { ", " })?;
         }
         Ok(())
-    }
+    })
 }

@@ -75,8 +75,8 @@ pub(super) struct Latency(pub(super) Duration);
 impl Display for Latency {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.0.as_secs_f64() {
-            seconds @ ..1.0 => write!(f, "{} ms", Amount(1000.0 * seconds)),
-            seconds => write!(f, "{} s", Amount(seconds)),
+            seconds @ ..1.0 => write!(f, "{} ms", amount(1000.0 * seconds)),
+            seconds => write!(f, "{} s", amount(seconds)),
         }
     }
 }
@@ -87,18 +87,14 @@ impl Serialize for Latency {
     }
 }
 
-/// A number that is printed with two decimals below 1, one decimal below 10, and otherwise none.
-pub(super) struct Amount(pub(super) f64);
-
-impl Display for Amount {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            ..=0.0 => f.write_str("0"),
-            amount @ ..0.995 => write!(f, "{amount:.2}"),
-            amount @ ..9.95 => write!(f, "{amount:.1}"),
-            amount => write!(f, "{amount:.0}"),
-        }
-    }
+/// Shows a number with two decimals below 1, one decimal below 10, and otherwise none.
+pub(super) fn amount(number: f64) -> impl Display {
+    fmt::from_fn(move |f| match number {
+        ..=0.0 => f.write_str("0"),
+        ..0.995 => write!(f, "{number:.2}"),
+        ..9.95 => write!(f, "{number:.1}"),
+        _ => write!(f, "{number:.0}"),
+    })
 }
 
 /// A count and a total, printed as a percentage. Rounding never gives 0 % or 100 %.
