@@ -21,7 +21,7 @@ pub(super) const MIN_RESULTS: u32 = 10;
 const CALLS_PER_OUTLIER: u32 = 10;
 /// A closed window waits at least this long for missing results, since some calls may never end. It
 /// is twice the default timeout.
-const MIN_RESULT_WAIT: Duration = Duration::from_secs(60);
+const MIN_RESULT_WAIT: Duration = Duration::from_mins(1);
 /// The wait for missing results, as a multiple of the previous window's duration. So the wait
 /// adapts to long calls.
 const RESULT_WAIT_FACTOR: u32 = 2;

@@ -41,7 +41,7 @@ impl Default for ChaosConfig {
             delay: Ratio::ZERO,
             delay_time: Duration::from_secs(1),
             delay_jitter: Ratio::ZERO,
-            lasts: Duration::from_secs(600),
+            lasts: Duration::from_mins(10),
             seed: None,
         }
     }

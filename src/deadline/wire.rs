@@ -129,7 +129,7 @@ impl Format {
 fn unit_named(unit: u8) -> Option<Duration> {
     match unit {
         b'H' => Some(Duration::from_hours(1)),
-        b'M' => Some(Duration::from_secs(60)),
+        b'M' => Some(Duration::from_mins(1)),
         b'S' => Some(Duration::from_secs(1)),
         b'm' => Some(Duration::from_millis(1)),
         b'u' => Some(Duration::from_micros(1)),

@@ -16,7 +16,7 @@ use crate::telemetry::{Labels, warning};
 use crate::time::{self, Instant};
 
 /// The shortest round. It is far above the delays of a busy executor.
-const ROUND: Duration = Duration::from_secs(60);
+const ROUND: Duration = Duration::from_mins(1);
 
 /// The age of a report, in rounds, at which its call counts as not polled. A polled call can reach
 /// two, if it reports just before a round ends.

@@ -363,7 +363,7 @@ mod tests {
         }
         let notes = "; calls without a key: 1; table of keys full, calls without room: 2";
         assert!(text().ends_with(notes), "{}", text());
-        tokio::time::advance(Duration::from_secs(600)).await;
+        tokio::time::advance(Duration::from_mins(10)).await;
         assert!(text().ends_with("keys: 1"), "{}", text());
     }
 }

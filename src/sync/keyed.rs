@@ -40,7 +40,7 @@ struct Entry<V> {
 pub(crate) trait Evictable {
     /// How long a value must be unused before it is dropped. The default is longer than the windows
     /// of breakers and retry budgets, which are then empty.
-    const IDLE_AFTER: Duration = Duration::from_secs(60);
+    const IDLE_AFTER: Duration = Duration::from_mins(1);
 
     /// Returns true if a new value would act in the same way from `now` on.
     fn is_evictable(&self, now: Instant) -> bool;

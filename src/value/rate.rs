@@ -48,7 +48,7 @@ impl Rate {
 
     /// Allows `count` units a minute.
     pub const fn per_minute(count: u32) -> Self {
-        Self::new(count, Duration::from_secs(60))
+        Self::new(count, Duration::from_mins(1))
     }
 
     /// Allows `count` units an hour.

@@ -13,7 +13,7 @@ use crate::time::{self, Instant};
 use super::wait::{Either, pause, race};
 
 /// Jobs that return within this time take turns. A longer job probably loops.
-const LONGEST_TURN: Duration = Duration::from_secs(60);
+const LONGEST_TURN: Duration = Duration::from_mins(1);
 
 const SKIPPED: &str = "`try_campaign` and `lead_once` return `None` beside the leading job";
 

@@ -10,7 +10,7 @@ use crate::engines::{POSTGRES, create_cluster, postgres_in};
 use crate::{Command, Engine, program};
 
 /// How long a server may take to accept connections.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// These methods are for an engine of [`postgres`](crate::postgres).
 impl Engine {

@@ -45,7 +45,7 @@ WHERE replica = $1";
 const REJECT_READ_ONLY: &str = "SELECT FROM mainstay.register_replicas WHERE false FOR KEY SHARE";
 
 /// The shortest time limit of `open`, which reads all entries.
-const OPEN_LIMIT: Duration = Duration::from_secs(60);
+const OPEN_LIMIT: Duration = Duration::from_mins(1);
 
 /// Begins each of the following statements. They return no row if the replica is gone, because an
 /// empty result would look like a key that was never written.

@@ -223,7 +223,7 @@ pub async fn end(scenario: &Situation, server: &mut Server, route: &Route) {
 
 /// Waits until `condition` is true.
 pub async fn until(mut condition: impl AsyncFnMut() -> bool) {
-    let latest = Instant::now() + Duration::from_secs(60);
+    let latest = Instant::now() + Duration::from_mins(1);
     while !condition().await {
         assert!(Instant::now() < latest, "it did not happen in time");
         sleep(Duration::from_millis(50)).await;

@@ -6,7 +6,7 @@ use mainstay::ConfigError;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const SHORTEST_LAG: Duration = Duration::from_millis(100);
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 
 /// Settings of [`Replicas`](super::Replicas).
 #[derive(Clone, Debug, PartialEq, Eq)]

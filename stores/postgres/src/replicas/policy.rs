@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long servers on an earlier timeline than the last known primary are rejected as primary.
 /// This expires, because an operator may return to an earlier timeline on purpose.
-const TIMELINE_TTL: Duration = Duration::from_secs(60);
+const TIMELINE_TTL: Duration = Duration::from_mins(1);
 /// How long reads wait for the primary's position, if no recent one is known.
 const SAMPLE_WAIT: Duration = Duration::from_secs(1);
 /// After a failed query for the primary's position, reads do not wait for one for this long. It
