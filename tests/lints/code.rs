@@ -34,6 +34,9 @@ fn features(file: &Source) -> Vec<Fault> {
         if follows(rest, "cfg ! (") && names_feature(&rest[..2 + group(&rest[2..])]) {
             fault(tokens[at].line);
         }
+        if follows(rest, "cfg_select !") && at < function_ends {
+            fault(tokens[at].line);
+        }
         let hash = 1 + usize::from(follows(rest, "# !"));
         if !follows(rest, "#") {
             continue;
