@@ -1,5 +1,6 @@
 //! If acceptors or links fail, each attempt ends in time and reports the cause.
 
+use std::assert_matches;
 use std::error::Error as StdError;
 use std::time::Duration;
 
@@ -47,6 +48,24 @@ async fn lease_works_if_one_of_three_links_fails() {
     }
 }
 
+/// The first acceptor has missed the lease, so it promises to a candidate. The third one then hangs,
+/// and the leader gets neither a majority of promises nor of rejections.
+#[tokio::test(start_paused = true)]
+async fn leader_renews_after_one_acceptor_promised_to_a_candidate() {
+    let net = Net::new(3);
+    let (mut leader, links) = net.node(1);
+    links[0].set(Behaviour::Fails);
+    leader.acquire(None).await.unwrap();
+    let (mut candidate, _) = net.node(2);
+    for _ in 0..5 {
+        candidate.acquire(None).await.unwrap_err();
+    }
+    links[0].set(Behaviour::Works);
+    links[2].set(Behaviour::Hangs);
+    sleep(TTL / 3).await;
+    leader.renew().await.unwrap();
+}
+
 #[tokio::test(start_paused = true)]
 async fn failing_majority_is_retried_until_the_ttl_has_passed() {
     for (count, broken) in [(1, 1), (3, 2), (2, 1)] {
@@ -77,10 +96,7 @@ async fn hanging_majority_is_called_once_until_the_ttl_has_passed() {
         links[1].set(behaviour);
         let start = Instant::now();
         let error = one.acquire(None).await.unwrap_err();
-        assert!(matches!(
-            error,
-            AcquireError::Unavailable { source: None, .. }
-        ));
+        assert_matches!(error, AcquireError::Unavailable { source: None, .. });
         assert!(start.elapsed() >= TTL && start.elapsed() <= TTL + 2 * MS);
         assert!(
             links[0].count() <= 1 && links[0].max_active() <= 1,
@@ -173,7 +189,7 @@ async fn lease_is_lost_only_at_its_end_after_failed_renewal() {
     // The node tried until the margin began.
     assert!(clock.now() >= grant.usable_until && clock.now() < grant.ends);
     sleep(MARGIN).await;
-    assert!(matches!(one.renew().await, Err(RenewError::Lost)));
+    assert_matches!(one.renew().await, Err(RenewError::Lost));
 }
 
 #[tokio::test(start_paused = true)]
@@ -186,10 +202,7 @@ async fn lease_is_granted_after_quarantine() {
     let links = acceptors.map(Link::new);
     let mut one = lease(1, &links, config());
     let error = one.acquire(None).await.unwrap_err();
-    assert!(matches!(
-        error,
-        AcquireError::Unavailable { source: None, .. }
-    ));
+    assert_matches!(error, AcquireError::Unavailable { source: None, .. });
     assert!(one.clock().now().since(Moment::ORIGIN) < timing().quarantine());
     // The quarantine ends during this attempt.
     one.acquire(None).await.unwrap();
@@ -262,7 +275,7 @@ async fn acceptors_of_other_resource_do_not_grant() {
         panic!("it was granted");
     };
     let error = source.downcast_ref::<AcceptorError>().unwrap();
-    assert!(matches!(error, AcceptorError::Resource { .. }));
+    assert_matches!(error, AcceptorError::Resource { .. });
 }
 
 #[tokio::test(start_paused = true)]
@@ -318,11 +331,11 @@ async fn grant_without_majority_is_released() {
         links[1].set(Behaviour::Hangs);
     };
     let (response, ()) = tokio::join!(one.acquire(None), cut);
-    assert!(matches!(response, Err(AcquireError::Unavailable { .. })));
+    assert_matches!(response, Err(AcquireError::Unavailable { .. }));
     let asks = links[0].seen();
-    assert!(matches!(asks[1], Ask::Message(Message::Accept(_))));
+    assert_matches!(asks[1], Ask::Message(Message::Accept(_)));
     let free = net.acceptors[0].clone().oneshot(wait(Duration::ZERO));
-    assert!(matches!(free.await.unwrap(), LeaseResponse::Free { .. }));
+    assert_matches!(free.await.unwrap(), LeaseResponse::Free { .. });
 }
 
 #[tokio::test(start_paused = true)]
