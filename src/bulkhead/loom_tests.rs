@@ -1,5 +1,6 @@
 //! Tests the semaphore and the permit's cell under every interleaving of a few threads.
 
+use std::assert_matches;
 use std::sync::Arc as StdArc;
 use std::task::{Wake, Waker};
 
@@ -182,7 +183,7 @@ fn cell_with_response() -> (BulkheadLayer, StdArc<PermitCell>) {
     let layer = BulkheadLayer::new("loom", BulkheadConfig::default().concurrency(2)).unwrap();
     for _ in 0..2 {
         let acquired = layer.shared.semaphore.acquire(arrival);
-        assert!(matches!(acquired, AcquireResult::Permit));
+        assert_matches!(acquired, AcquireResult::Permit);
     }
     let cell = PermitCell::new(layer.shared.hold(), None);
     cell.set_permit();

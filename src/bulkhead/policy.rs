@@ -87,6 +87,8 @@ impl Wait {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -132,7 +134,7 @@ mod tests {
         let mut wait = Wait::for_permit(now, Deadline::at(now + 2 * SECOND), settings(SECOND));
         let late = now + 2 * SECOND;
         let expired = wait.expire(late);
-        assert!(matches!(expired, Expired::Deadline { .. }));
+        assert_matches!(expired, Expired::Deadline { .. });
         assert_eq!(wait.admit(late), Some(expired), "also before a permit");
     }
 

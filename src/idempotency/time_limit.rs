@@ -84,6 +84,7 @@ impl StdError for TimeUp {}
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::future::{pending, ready};
     use std::time::Duration;
 
@@ -103,7 +104,7 @@ mod tests {
         tokio::time::advance(MILLI).await;
         assert!((&mut limited).now_or_never().is_none());
         tokio::time::advance(MILLI).await;
-        assert!(matches!((&mut limited).now_or_never(), Some(Err(TimeUp))));
+        assert_matches!((&mut limited).now_or_never(), Some(Err(TimeUp)));
         assert!((&mut unlimited).now_or_never().is_none());
     }
 

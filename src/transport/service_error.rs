@@ -111,6 +111,8 @@ fn boxed_inner(error: &dyn Any) -> Option<&(dyn StdError + 'static)> {
 
 #[cfg(test)]
 mod tests {
+    use tower::load_shed::error::Overloaded;
+
     use super::*;
     use crate::error::{Kind, Rejection};
 

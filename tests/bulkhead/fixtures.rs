@@ -1,5 +1,6 @@
 //! Shared fixtures: a service that responds on demand, behind a bulkhead.
 
+use std::assert_matches;
 use std::fmt;
 use std::future::Future;
 use std::panic::resume_unwind;
@@ -135,10 +136,7 @@ where
     ) -> (oneshot::Sender<TestResult>, Response<H::Response>) {
         let (sender, reply) = oneshot::channel();
         let mut cx = Context::from_waker(Waker::noop());
-        assert!(matches!(
-            self.service.poll_ready(&mut cx),
-            Poll::Ready(Ok(()))
-        ));
+        assert_matches!(self.service.poll_ready(&mut cx), Poll::Ready(Ok(())));
         (
             sender,
             Box::pin(self.service.call(TestRequest { id, reply })),

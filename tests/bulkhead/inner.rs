@@ -1,5 +1,6 @@
 //! How and when the bulkhead uses its inner service.
 
+use std::assert_matches;
 use std::future::{Future, Ready, pending, ready};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -224,9 +225,9 @@ async fn ready_instance_is_called_and_failed_one_is_not_polled() {
     }
     let (mut first, mut second) = (Box::pin(service.call(())), Box::pin(service.call(())));
     assert!(poll(second.as_mut()).is_pending(), "waits for a permit");
-    assert!(matches!(poll(first.as_mut()), Poll::Ready(Ok(()))));
+    assert_matches!(poll(first.as_mut()), Poll::Ready(Ok(())));
     assert!(poll(second.as_mut()).is_pending(), "waits for the service");
-    assert!(matches!(poll(second.as_mut()), Poll::Ready(Ok(()))));
+    assert_matches!(poll(second.as_mut()), Poll::Ready(Ok(())));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! Release of permits and queue slots, and changes of the limit at runtime.
 
+use std::assert_matches;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
@@ -28,7 +29,7 @@ async fn dropped_waiting_call_leaves_the_queue() {
     drop((unpolled, polled));
     assert_eq!(bulkhead.counts(), (1, 1));
     reply.send(Ok(0)).unwrap();
-    assert!(matches!(poll(&mut running), Poll::Ready(Ok(0))));
+    assert_matches!(poll(&mut running), Poll::Ready(Ok(0)));
     assert_eq!(bulkhead.counts(), (1, 0), "granted to the remaining call");
     assert!(is_pending(&mut stays));
     assert_eq!(bulkhead.inner.started(), [0, 2]);
@@ -143,7 +144,7 @@ async fn hold_can_keep_the_permit_after_the_response() {
 
     let (reply, mut fails) = bulkhead.call();
     reply.send(Err("no".into())).unwrap();
-    assert!(matches!(poll(&mut fails), Poll::Ready(Err(_))));
+    assert_matches!(poll(&mut fails), Poll::Ready(Err(_)));
     assert_eq!(
         bulkhead.counts(),
         (0, 0),

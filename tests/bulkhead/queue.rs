@@ -1,5 +1,6 @@
 //! Admission, queue order, and the end of waits.
 
+use std::assert_matches;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -101,7 +102,7 @@ fn assert_served(order: Order, expected: &[u32]) {
     let mut waiting: Vec<_> = (0..5).map(|_| bulkhead.call()).collect();
     for left in (0..5).rev() {
         running.0.send(Ok(0)).unwrap();
-        assert!(matches!(poll(&mut running.1), Poll::Ready(Ok(0))));
+        assert_matches!(poll(&mut running.1), Poll::Ready(Ok(0)));
         let started = bulkhead.inner.started().len();
         let next = waiting.iter_mut().position(|(_, waits)| {
             assert!(is_pending(waits));
@@ -137,7 +138,7 @@ async fn oldest_call_times_out_under_a_backlog() {
         advance(SECOND / 4).await;
         let mut newer = bulkhead.call();
         running.0.send(Ok(0)).unwrap();
-        assert!(matches!(poll(&mut running.1), Poll::Ready(Ok(0))));
+        assert_matches!(poll(&mut running.1), Poll::Ready(Ok(0)));
         assert!(is_pending(&mut newer.1));
         running = newer;
     }

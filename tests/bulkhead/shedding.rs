@@ -1,5 +1,6 @@
 //! Rejections by priority and by the length of a backlog.
 
+use std::assert_matches;
 use std::task::Poll;
 
 use mainstay::bulkhead::BulkheadConfig;
@@ -133,6 +134,6 @@ async fn critical_call_ignores_a_backlog_of_others() {
     advance(6 * MS).await;
     assert_eq!(rejection(&mut background).kind(), Kind::QueueTimeout);
     drop(running);
-    assert!(matches!(poll(&mut critical), Poll::Pending));
+    assert_matches!(poll(&mut critical), Poll::Pending);
     assert_eq!(bulkhead.inner.started(), [0, 2]);
 }

@@ -1,5 +1,6 @@
 //! Calls share a fetch, and the fetch belongs to none of them.
 
+use std::assert_matches;
 use std::error::Error as _;
 use std::task::Poll;
 
@@ -181,7 +182,7 @@ async fn hit_does_not_wait_for_the_readiness_of_the_service() {
     bench.get(0).await.unwrap();
     let full = tower::limit::ConcurrencyLimit::new(bench.origin.service(), 0);
     let mut hit = Box::pin(bench.cache.layer(full).oneshot(0));
-    assert!(matches!(futures::poll!(&mut hit), Poll::Ready(Ok(1))));
+    assert_matches!(futures::poll!(&mut hit), Poll::Ready(Ok(1)));
 }
 
 #[tokio::test(start_paused = true)]

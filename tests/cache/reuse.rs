@@ -9,21 +9,15 @@ use axum::body::Body;
 use axum::handler::Handler;
 use axum::middleware::map_request;
 use axum::routing::get;
-use bytes::Bytes;
 use http::header::{AUTHORIZATION, CACHE_CONTROL};
 use http::{HeaderMap, HeaderValue, Request, StatusCode};
-use http_body_util::{Either, Full};
 use mainstay::cache::{CacheConfig, CacheLayer};
-use mainstay::error;
 use mainstay::http::{ByUrl, ReqwestService, ServerErrors, route};
 use mainstay::stack::{BuildWith as _, ClientStack, SendWith as _, Stack};
 use reqwest::Client;
 use reqwest_middleware::ClientBuilder;
 use tokio::net::TcpListener;
-use tower::{Layer as _, ServiceExt as _};
-
-use crate::backend::Step::Succeeds;
-use crate::backend::{Backend, READ};
+use tower::ServiceExt as _;
 
 /// The statuses of [`visit`] without a cache, and with a hit and a stale response.
 const NO_REUSE: [u16; 4] = [200, 500, 200, 500];

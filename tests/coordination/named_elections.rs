@@ -1,5 +1,6 @@
 //! Elections with equal and different names, and a folder's lease on its own thread.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
@@ -39,8 +40,9 @@ async fn both_jobs_run_if_joined_or_named_apart() {
         assert_eq!(shutdown.run().await.is_ok(), is_ok);
         // With one name, the first job may start before `run` sees the error.
         let starts = take_starts();
-        assert!(
-            matches!((is_ok, starts), (true, [1, 1]) | (false, [_, 0])),
+        assert_matches!(
+            (is_ok, starts),
+            (true, [1, 1]) | (false, [_, 0]),
             "{starts:?}"
         );
     }

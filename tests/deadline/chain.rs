@@ -1,5 +1,6 @@
 //! Several services in a chain, each with a server layer and a complete client stack.
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -184,7 +185,7 @@ async fn retry_without_enough_time_is_not_started() {
     let root = hop("root", &log, leaf(&log, u32::MAX));
     let started = Instant::now();
     let result = root.oneshot(millis(34)).await;
-    assert!(matches!(result, Err(Error::Inner(Broken))), "{result:?}");
+    assert_matches!(result, Err(Error::Inner(Broken)));
     // 10 ms of work and 4 ms on the network leave 20 ms, which is the length of the backoff.
     let entries = log.entries();
     assert_eq!(entries.len(), 2, "{entries:?}");

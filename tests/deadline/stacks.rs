@@ -1,5 +1,6 @@
 //! The deadline layers together with other layers.
 
+use std::assert_matches;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -49,7 +50,7 @@ async fn backoff_longer_than_the_time_left_is_not_started() {
         let started = Instant::now();
         let called = call(&service, Message::default());
         let result = Deadline::within(left).scope(called).await;
-        assert!(matches!(result, Err(Error::Inner(_))), "{result:?}");
+        assert_matches!(result, Err(Error::Inner(_)));
         assert_eq!(watch.calls(), calls);
         assert!(started.elapsed() < left, "{:?}", started.elapsed());
     }

@@ -1,5 +1,6 @@
 //! The calls that get a fallback, and the responses that they get.
 
+use std::assert_matches;
 use std::future::ready;
 use std::io;
 
@@ -213,9 +214,9 @@ async fn function_gets_the_fallback_but_keeps_its_own_errors() -> Result<(), Box
             Degraded::watch(rates.run_if(|error| *error == "down", || ready(result))).await
         })
     };
-    assert!(matches!(run(Ok(1)).await?, (Ok(1), None)));
-    assert!(matches!(run(Err("down")).await?, (Ok(100), Some(_))));
-    assert!(matches!(run(Err("unknown")).await?, (Err(_), None)));
+    assert_matches!(run(Ok(1)).await?, (Ok(1), None));
+    assert_matches!(run(Err("down")).await?, (Ok(100), Some(_)));
+    assert_matches!(run(Err("unknown")).await?, (Err(_), None));
     Ok(())
 }
 

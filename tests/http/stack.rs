@@ -1,5 +1,6 @@
 //! The layers with their HTTP defaults, over services that return statuses.
 
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
@@ -180,7 +181,7 @@ async fn permit_is_held_until_the_body_has_been_read() {
     };
     let response = ask("abc").await.unwrap();
     assert_eq!(handle.in_flight(), 1);
-    assert!(matches!(ask("def").await, Err(Error::Rejected(_))));
+    assert_matches!(ask("def").await, Err(Error::Rejected(_)));
     response.into_body().collect().await.unwrap();
     assert_eq!(handle.in_flight(), 0);
     drop(ask("abc").await.unwrap());

@@ -1,6 +1,7 @@
 //! Tests of one claim, from its grant to its end: duplicates, callers that leave, scopes,
 //! retention.
 
+use std::assert_matches;
 use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt;
@@ -167,10 +168,7 @@ async fn result_is_stored_after_the_store_lost_its_data() {
     let first = app.start(pay()).await;
     app.store.flush();
     assert_eq!(text(&first.await.unwrap()), "run 1");
-    assert!(matches!(
-        app.store.only().state,
-        State::Done(Stored::Record(_))
-    ));
+    assert_matches!(app.store.only().state, State::Done(Stored::Record(_)));
     assert!(app.call(pay()).await.unwrap().is_replay);
 }
 

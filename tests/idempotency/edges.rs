@@ -1,6 +1,7 @@
 //! Tests of interruptions: deadlines, callers that leave, and claims, responses and clocks that are
 //! late.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -282,10 +283,7 @@ async fn caller_can_leave_at_any_poll() {
                 app.store.entries().len(),
                 app.handler.runs() - usize::from(has_other),
             );
-            assert!(
-                matches!(seen, (0, 0) | (1, 1)),
-                "after {polls} polls: {seen:?}"
-            );
+            assert_matches!(seen, (0, 0) | (1, 1), "after {polls} polls: {seen:?}");
             kept += seen.1;
             let snapshot = app.layer.handle().snapshot();
             assert_eq!((snapshot.executing(), snapshot.waiting()), (0, 0));

@@ -1,5 +1,6 @@
 //! Tests of nested layers, retries, handles and shutdown.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -186,7 +187,7 @@ fn execution_lost_with_its_runtime_is_never_released() {
     runtime().block_on(async {
         let app = App::with(&store, at_most_once(), []);
         let kind = kind(&app.call(pay()).await);
-        assert!(matches!(kind, Kind::InFlight | Kind::OutcomeUnknown));
+        assert_matches!(kind, Kind::InFlight | Kind::OutcomeUnknown);
         sleep(LEASE * 2).await;
         assert_eq!(app.handler.runs(), 0);
     });

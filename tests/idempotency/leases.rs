@@ -1,5 +1,7 @@
 //! Tests of leases: dead processes, takeovers, heartbeats and late operations.
 
+use std::assert_matches;
+
 use mainstay::idempotency::IdempotencyConfig;
 use mainstay::{Executed, Kind};
 use test_support::{MS, SECOND};
@@ -179,7 +181,7 @@ async fn superseded_execution_cannot_release_or_renew() {
     assert_eq!(kind(&first.await.unwrap()), Kind::CircuitOpen);
     let entry = store.only();
     assert_eq!(entry.attempt, 2);
-    assert!(matches!(entry.state, State::Pending { .. }));
+    assert_matches!(entry.state, State::Pending { .. });
     assert_eq!(text(&second.await.unwrap()), "run 1");
 }
 

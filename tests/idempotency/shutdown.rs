@@ -1,6 +1,7 @@
 //! A shutdown or a drain begins while a claim is on its way. It must leave no key claimed that
 //! never ran, because the process ends when it returns.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -63,7 +64,7 @@ async fn shutdown_waits_for_the_handler_of_a_slow_claim() {
         pay(&once, "a", 60 * SECOND);
         sleep(100 * MS).await;
         assert_eq!(shut_down(&Registry::new()).await, 1700 * MS);
-        assert!(matches!(store.only().state, State::Done(_)), "{claim:?}");
+        assert_matches!(store.only().state, State::Done(_), "{claim:?}");
     }
 }
 
@@ -91,7 +92,7 @@ async fn release_that_starts_in_the_last_wait_is_awaited() {
     };
     let registry = Registry::new();
     tokio::join!(shut_down(&registry), late_caller);
-    assert!(matches!(store.only().state, State::Done(_)));
+    assert_matches!(store.only().state, State::Done(_));
 }
 
 #[tokio::test(start_paused = true)]

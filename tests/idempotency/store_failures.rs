@@ -2,6 +2,7 @@
 
 use mainstay::idempotency::{IdempotencyConfig, StoreDown, Stored};
 use mainstay::{Executed, Kind, Rng};
+use std::assert_matches;
 use std::error::Error as _;
 use test_support::{MS, SECOND};
 use tokio::time::{Instant, sleep};
@@ -111,7 +112,7 @@ async fn late_claim_does_not_change_a_finished_key() {
     app.node.next(Op::Claim, Fault::Late(SECOND * 5));
     assert_eq!(text(&app.call(pay()).await), "run 1");
     sleep(SECOND * 10).await;
-    assert!(matches!(app.store.only().state, State::Done(_)));
+    assert_matches!(app.store.only().state, State::Done(_));
     assert!(app.call(pay()).await.unwrap().is_replay);
 }
 
@@ -126,7 +127,7 @@ async fn finish_is_repeated_after_a_lost_reply() {
         let app = App::new(config(), []);
         app.node.next(Op::Finish, fault);
         assert_eq!(text(&app.call(pay()).await), "run 1", "{fault:?}");
-        assert!(matches!(app.store.only().state, State::Done(_)));
+        assert_matches!(app.store.only().state, State::Done(_));
         assert!(app.call(pay()).await.unwrap().is_replay);
     }
 }
@@ -192,10 +193,7 @@ async fn result_after_a_takeover_is_not_stored() {
     assert_eq!(text(&app.call(pay()).await), "huge 1");
     cut_off.node.always(Op::Finish, Fault::None);
     sleep(LEASE).await;
-    assert!(matches!(
-        store.only().state,
-        State::Done(Stored::Tombstone(_))
-    ));
+    assert_matches!(store.only().state, State::Done(Stored::Tombstone(_)));
     assert_eq!(cut_off.layer.handle().snapshot().executing(), 0);
 }
 

@@ -1,5 +1,6 @@
 //! Tests of responses that are too large to be stored, or that do not end in time.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use http::Response;
@@ -117,12 +118,9 @@ async fn body_wait_can_be_zero_or_unlimited() {
         Response::new(full("x")),
     )
     .await;
-    assert!(
-        matches!(kept, Disposition::Keep(_)),
-        "it was there with its head"
-    );
+    assert_matches!(kept, Disposition::Keep(_), "it was there with its head");
     let (_, kept) = capture(&rule().stream_after(Duration::MAX), late()).await;
-    assert!(matches!(kept, Disposition::Keep(_)));
+    assert_matches!(kept, Disposition::Keep(_));
 }
 
 #[tokio::test(start_paused = true)]
@@ -150,7 +148,7 @@ async fn event_streams_and_upgrades_are_forwarded_at_once() {
     for kind in ["text/event-streams", "text/plain; a=text/event-stream", ""] {
         let response = Response::builder().header("content-type", kind);
         let (_, kept) = capture(&rule(), response.body(full("x")).unwrap()).await;
-        assert!(matches!(kept, Disposition::Keep(_)), "{kind}");
+        assert_matches!(kept, Disposition::Keep(_), "{kind}");
     }
 }
 

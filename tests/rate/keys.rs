@@ -1,5 +1,7 @@
 //! Limits of each key, and the bound on their number.
 
+use std::assert_matches;
+
 use mainstay::rate::{Rate, RateConfig, RateKey, RateLayer};
 use test_support::{Events, MS, Metrics, SECOND};
 use tokio::time::advance;
@@ -108,14 +110,14 @@ async fn full_table_rejects_no_visitor_and_frees_no_greedy_client() {
         advance(200 * MS).await;
     }
     assert_eq!(greedy, 100);
-    assert!(matches!(&*warnings(&events), [only] if only.contains("raise `keys`")));
+    assert_matches!(&*warnings(&events), [only] if only.contains("raise `keys`"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn zero_keys_is_warned_of_and_shows_the_common_limit() {
     let events = Events::capture();
     let layer = layer(RateConfig::from(Rate::per_second(10)).keys(0));
-    assert!(matches!(&*warnings(&events), [only] if only.contains("`keys` is 0")));
+    assert_matches!(&*warnings(&events), [only] if only.contains("`keys` is 0"));
     service(&layer).oneshot(order(1)).await.unwrap();
     let left = layer.handle().remaining(Some(RateKey::of(&2_u64)));
     assert_eq!(left[0].units(), 9);
@@ -133,7 +135,7 @@ async fn requests_without_a_key_are_counted_and_warned_of_once() {
 
     pass(&service, order(0)).await;
     assert_eq!(counted().to_bits(), 11_f64.to_bits());
-    assert!(matches!(&*warnings(&events), [only] if only.contains("has no key")));
+    assert_matches!(&*warnings(&events), [only] if only.contains("has no key"));
     advance(600 * SECOND).await;
     pass(&service, order(0)).await;
     assert_eq!(warnings(&events).len(), 2, "again after a quiet time");

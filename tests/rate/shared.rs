@@ -1,5 +1,6 @@
 //! Limits that several processes share through a store.
 
+use std::assert_matches;
 use std::collections::HashMap;
 use std::error::Error as _;
 use std::sync::{Arc, Mutex};
@@ -170,7 +171,7 @@ async fn local_share_and_store_continue_from_each_other() {
     let warnings: Vec<_> = lines
         .filter(|line| line.level == tracing::Level::WARN)
         .collect();
-    assert!(matches!(&*warnings, [only] if only.fields.ends_with("connection refused")));
+    assert_matches!(&*warnings, [only] if only.fields.ends_with("connection refused"));
 
     // The store is back without its data.
     *store.0.lock().unwrap() = State::default();

@@ -1,5 +1,6 @@
 //! Async functions that are run with `run` and `run_if`.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::fmt::{self, Debug};
@@ -161,7 +162,7 @@ async fn question_mark_keeps_the_cause() {
     let Err(AppError::Db(error)) = async { Ok(db.count("").await?) }.await else {
         panic!("the query succeeded")
     };
-    assert!(matches!(error.into_error(), Error::Inner(DbError::Syntax)));
+    assert_matches!(error.into_error(), Error::Inner(DbError::Syntax));
     assert!(db.name("").await.unwrap_err().is::<Rejection>());
 }
 

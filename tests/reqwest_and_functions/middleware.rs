@@ -1,5 +1,6 @@
 //! Stacks as a middleware of reqwest-middleware.
 
+use std::assert_matches;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -97,7 +98,7 @@ async fn errors_of_client_and_middleware_are_unchanged() {
 
     let client = ClientBuilder::new(client()).with(stack).with(fails).build();
     let error = client.get(refusing()).send().await.unwrap_err();
-    assert!(matches!(error, Error::Middleware(error) if error.is::<io::Error>()));
+    assert_matches!(error, Error::Middleware(error) if error.is::<io::Error>());
 }
 
 #[tokio::test]

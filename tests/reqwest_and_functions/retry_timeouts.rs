@@ -1,5 +1,6 @@
 //! `retry_timeouts(false)`, with each kind of time limit.
 
+use std::assert_matches;
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
@@ -89,7 +90,7 @@ async fn call_stops_as_not_safe_with_its_timeout() {
     let retry = RetryLayer::new("bank", config(false)).unwrap();
     let service = (retry.clone(), timeout(), mainstay::error::layer()).layer(service_fn(hang));
     let error = service.oneshot(()).await.unwrap_err();
-    assert!(matches!(error, mainstay::Error::Rejected(it) if it.kind() == Kind::Timeout));
+    assert_matches!(error, mainstay::Error::Rejected(it) if it.kind() == Kind::Timeout);
     assert_eq!(retry.handle().snapshot().stops(Stop::NotSafe), 1);
 }
 

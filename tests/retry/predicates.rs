@@ -1,5 +1,6 @@
 //! `retry_if` and `failure_if`, with each kind of error type.
 
+use std::assert_matches;
 use std::fmt;
 use std::future::pending;
 use std::num::NonZeroU32;
@@ -117,7 +118,7 @@ async fn predicate_gets_the_own_error_above_the_error_layer() {
     let (db, attempts) = db(|error| error);
     let db = Db::new((retry, breaker, timeout, mainstay::error::layer()).layer(db));
     let error = db.clone().oneshot(Query::NotFound).await.unwrap_err();
-    assert!(matches!(error, Error::Inner(DbError::NotFound)));
+    assert_matches!(error, Error::Inner(DbError::NotFound));
     attempts.store(0, Relaxed);
     assert_only_busy_and_timeouts_count(db, &attempts).await;
 }

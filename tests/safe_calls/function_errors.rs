@@ -4,12 +4,11 @@ use std::io;
 
 use axum::response::IntoResponse as _;
 use http::StatusCode;
-use mainstay::Error;
 use mainstay::breaker::BreakerConfig;
 use mainstay::stack::{FunctionStack, Outage as _};
 
-use crate::backend::Step::{Resets, Succeeds};
-use crate::backend::{Backend, READ, WRITE};
+use crate::backend::Step::Resets;
+use crate::backend::{Backend, READ};
 use crate::clients::plain_stack;
 
 #[tokio::test(start_paused = true)]

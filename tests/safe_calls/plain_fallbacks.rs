@@ -1,19 +1,15 @@
 //! The fallback of a plain stack, and a plain stack around HTTP.
 
-use std::io;
-
 use axum::body::Body;
 use http::Response;
 use mainstay::fallback;
 use mainstay::http::SafeMethods;
 use mainstay::retry::RetryConfig;
-use mainstay::stack::{FunctionStack, Part, PartConfig, PlainClient, StackBuilder};
+use mainstay::stack::{PlainClient, StackBuilder};
 
-use crate::backend::Step::{Hangs, Refuses, Resets};
+use crate::backend::Step::{Hangs, Resets};
 use crate::backend::{Backend, Call, READ, Step, WRITE};
-use crate::clients::{
-    Client, boxed, client, http_stack, plain_stack, plain_stack_with_file, status_of, transport,
-};
+use crate::clients::{Client, boxed, client, http_stack, plain_stack, status_of, transport};
 
 type Builder = StackBuilder<PlainClient>;
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use http::Request;
-use mainstay::balance::{Balance, BalanceConfig, Endpoint, NoKey};
+use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use mainstay::fallback::{self, FallbackConfig};
-use mainstay::http::{ByStatus, RequestContext, ReqwestService};
+use mainstay::http::{ByStatus, ReqwestService};
 use mainstay::idempotency::IdempotencyKeyLayer;
 use mainstay::retry::{Resend, RetryConfig, RetryLayer};
 use mainstay::stack::{HttpClient, Registry, Stack, StackBuilder};

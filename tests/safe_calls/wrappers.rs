@@ -1,5 +1,6 @@
 //! A user's type keeps the rules of the type that it wraps. The law in `generated` covers more.
 
+use std::assert_matches;
 use std::io;
 
 use http::{Request, Response};
@@ -62,10 +63,7 @@ async fn own_classifier_accepts_an_error_that_borrows() {
             .await
     }
     let text = String::from("no connection");
-    assert!(matches!(
-        call(&text).await,
-        Err(Error::Inner("no connection"))
-    ));
+    assert_matches!(call(&text).await, Err(Error::Inner("no connection")));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! The end of a term, and the next one.
 
+use std::assert_matches;
 use std::future::pending;
 use std::sync::Mutex;
 
@@ -40,10 +41,7 @@ async fn loop_around_campaign_gets_its_next_term() {
         () = campaigns => {}
         () = outage => {}
     }
-    assert!(
-        matches!(tokens[..], [cut, next] if cut < next),
-        "{tokens:?}"
-    );
+    assert_matches!(tokens[..], [cut, next] if cut < next, "{tokens:?}");
 }
 
 #[tokio::test(start_paused = true)]

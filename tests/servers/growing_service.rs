@@ -3,6 +3,7 @@
 //! A comment `Row of <page>: <first column>` ties a test to a row of a table, and a comment
 //! `Line of <page>: <first words>` to a line of text. The test must contain that advice's code.
 
+use std::assert_matches;
 use std::future::{Ready, pending, ready};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -289,7 +290,7 @@ async fn handles_show_the_circuit_and_the_calls_in_flight() {
     let stack = Stack::client("stock").build().unwrap();
     let handle: Option<_> = stack.handle().breaker();
     handle.as_ref().unwrap().open_for(SECOND);
-    assert!(matches!(handle.unwrap().state(), breaker::State::Open));
+    assert_matches!(handle.unwrap().state(), breaker::State::Open);
 
     let handle = stack.handle().clone();
     let stack: ClientStack = stack.into();

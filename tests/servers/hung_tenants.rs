@@ -1,5 +1,6 @@
 //! One tenant's keyed handlers hang, and the other tenants are still served.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::future::pending;
 use std::time::Duration;
@@ -78,7 +79,7 @@ impl Server {
 
     async fn is_served(&self, caller: Caller) -> bool {
         let status = self.send(caller, "/pay").await;
-        assert!(matches!(status, Some(200 | 503)), "{status:?}");
+        assert_matches!(status, Some(200 | 503));
         status == Some(200)
     }
 

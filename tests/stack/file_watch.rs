@@ -1,5 +1,6 @@
 //! A watched file is applied when it changes, however it is replaced.
 
+use std::assert_matches;
 use std::fs;
 use std::time::Duration;
 
@@ -215,7 +216,7 @@ async fn reload_is_logged_and_a_rejection_shows_until_fixed() {
     folder.write("[payments]\ntimeout.limt = '3s'\n");
     sleep(100 * CHECK_TIME).await;
     let warnings = warnings(&events);
-    assert!(matches!(&warnings[..], [only] if only.contains(":2:9: payments.timeout.limt")));
+    assert_matches!(&warnings[..], [only] if only.contains(":2:9: payments.timeout.limt"));
     assert!(is_rejected());
 
     folder.write(file(3) + "retry = 'off'\n");

@@ -1,5 +1,6 @@
 //! A change of all keys is logged once. A key logs only the changes that differ from it.
 
+use std::assert_matches;
 use std::convert::Infallible;
 
 use http::{Request, Response};
@@ -175,8 +176,5 @@ async fn weight_of_an_endpoint_that_a_key_lacks_is_logged() {
     assert_eq!(events.warnings_with("a setting has no effect"), [""; 0]);
     call("us").await;
     let warnings = events.warnings_with("a setting has no effect");
-    assert!(
-        matches!(&warnings[..], [line] if line.contains("name=us") && line.contains("eu-1")),
-        "{warnings:?}"
-    );
+    assert_matches!(&warnings[..], [line] if line.contains("name=us") && line.contains("eu-1"), "{warnings:?}");
 }

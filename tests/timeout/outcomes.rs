@@ -1,5 +1,6 @@
 //! When the limit starts, and how a call ends.
 
+use std::assert_matches;
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,10 +23,7 @@ fn immediate_response_needs_no_tokio_runtime() {
     let (mut service, watch, _) = over_probe(SECOND);
     assert!(block_on(call(&mut service, &watch)).is_ok());
     watch.otherwise(Act::fail());
-    assert!(matches!(
-        block_on(call(&mut service, &watch)),
-        Err(Error::Inner(_))
-    ));
+    assert_matches!(block_on(call(&mut service, &watch)), Err(Error::Inner(_)));
 }
 
 #[test]

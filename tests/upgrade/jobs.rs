@@ -1,5 +1,6 @@
 //! Steps for periodic jobs. `tests/released` shows that the records of 0.4.0 are found.
 
+use std::assert_matches;
 use std::sync::Mutex;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -58,5 +59,5 @@ async fn retry_inside_the_run_completes_soon_after_a_recovery() {
         Ok(())
     })
     .await;
-    assert!(matches!(completed.lock().unwrap()[..], [late] if late <= 5 * MINUTE));
+    assert_matches!(completed.lock().unwrap()[..], [late] if late <= 5 * MINUTE);
 }

@@ -37,7 +37,6 @@ async fn status(app: Router) -> u16 {
 
 #[tokio::test(start_paused = true)]
 async fn route_works_beside_the_other_layer_or_with_its_scope() {
-    let row = Row::of("if an outer layer has another scope");
     let shop = || under(orders(), "shop", "ann");
     assert_eq!(status(under(shop(), "guests", "guests")).await, 500);
 

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::Arc;
 use std::task::Wake;
 
@@ -31,11 +32,12 @@ fn is_granted(semaphore: &Semaphore, ticket: &Ticket) -> bool {
 #[test]
 fn released_permit_goes_to_waiting_call_not_new_one_i2() {
     let semaphore = Semaphore::new(config(1, 1));
-    assert!(matches!(semaphore.acquire(arrival), AcquireResult::Permit));
+    assert_matches!(semaphore.acquire(arrival), AcquireResult::Permit);
     let first = queued(&semaphore);
     semaphore.release();
-    assert!(
-        matches!(semaphore.acquire(arrival), AcquireResult::Queued(..)),
+    assert_matches!(
+        semaphore.acquire(arrival),
+        AcquireResult::Queued(..),
         "granted, so no longer waiting"
     );
     assert!(is_granted(&semaphore, &first));
@@ -45,7 +47,7 @@ fn released_permit_goes_to_waiting_call_not_new_one_i2() {
 #[test]
 fn granted_but_unused_permit_goes_to_the_next_call_i3() {
     let semaphore = Semaphore::new(config(1, 2));
-    assert!(matches!(semaphore.acquire(arrival), AcquireResult::Permit));
+    assert_matches!(semaphore.acquire(arrival), AcquireResult::Permit);
     let (first, second) = (queued(&semaphore), queued(&semaphore));
     semaphore.release();
     semaphore.leave(first);
@@ -61,7 +63,7 @@ fn granted_but_unused_permit_goes_to_the_next_call_i3() {
 fn no_permit_is_granted_above_a_lowered_limit_i1() {
     let semaphore = Semaphore::new(config(3, 9));
     for _ in 0..3 {
-        assert!(matches!(semaphore.acquire(arrival), AcquireResult::Permit));
+        assert_matches!(semaphore.acquire(arrival), AcquireResult::Permit);
     }
     semaphore.reconfigure(|config| config.concurrency = 1.into());
     let (first, second) = (queued(&semaphore), queued(&semaphore));
@@ -77,16 +79,18 @@ fn no_permit_is_granted_above_a_lowered_limit_i1() {
 #[test]
 fn shorter_queue_keeps_its_calls_but_takes_no_more_i4() {
     let semaphore = Semaphore::new(config(1, 2));
-    assert!(matches!(semaphore.acquire(arrival), AcquireResult::Permit));
+    assert_matches!(semaphore.acquire(arrival), AcquireResult::Permit);
     let (first, second) = (queued(&semaphore), queued(&semaphore));
-    assert!(
-        matches!(semaphore.acquire(arrival), AcquireResult::Full { .. }),
+    assert_matches!(
+        semaphore.acquire(arrival),
+        AcquireResult::Full { .. },
         "one above the limit"
     );
     semaphore.reconfigure(|config| config.queue = 1.into());
     semaphore.leave(first);
-    assert!(
-        matches!(semaphore.acquire(arrival), AcquireResult::Full { .. }),
+    assert_matches!(
+        semaphore.acquire(arrival),
+        AcquireResult::Full { .. },
         "still one"
     );
     semaphore.release();
@@ -113,8 +117,8 @@ impl Drop for ReentrantWaker {
 #[test]
 fn wakers_may_reenter_and_panic_i5() {
     let semaphore = Arc::new(Semaphore::new(config(2, 9)));
-    assert!(matches!(semaphore.acquire(arrival), AcquireResult::Permit));
-    assert!(matches!(semaphore.acquire(arrival), AcquireResult::Permit));
+    assert_matches!(semaphore.acquire(arrival), AcquireResult::Permit);
+    assert_matches!(semaphore.acquire(arrival), AcquireResult::Permit);
     let (first, second) = (queued(&semaphore), queued(&semaphore));
     let reentrant_waker = || Waker::from(Arc::new(ReentrantWaker(Arc::clone(&semaphore))));
     for ticket in [&first, &second] {
@@ -136,7 +140,7 @@ fn wakers_may_reenter_and_panic_i5() {
         semaphore.release();
     }
     semaphore.reconfigure(|config| config.concurrency = 1.into());
-    assert!(matches!(semaphore.acquire(arrival), AcquireResult::Permit));
+    assert_matches!(semaphore.acquire(arrival), AcquireResult::Permit);
     let third = queued(&semaphore);
     assert!(!semaphore.take_grant(&third, &reentrant_waker()));
     semaphore.leave(third);

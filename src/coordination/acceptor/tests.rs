@@ -1,5 +1,6 @@
 //! Tests of the acceptor's decisions. The numbers refer to its invariants.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::*;
@@ -86,8 +87,9 @@ fn i1_owner_can_renew_its_lease() {
     let mut acceptor = fresh();
     assert!(grants(&mut acceptor, ballot(1, 1, 1), 1, at(0)));
     let reply = ask(&mut acceptor, accept(ballot(2, 1, 1), 1), at(900));
-    assert!(
-        matches!(reply, Some((Reply::Accepted(_), false))),
+    assert_matches!(
+        reply,
+        Some((Reply::Accepted(_), false)),
         "a renewal writes nothing"
     );
     assert!(!grants(&mut acceptor, ballot(3, 2, 2), 2, at(1900)));
@@ -392,7 +394,7 @@ fn i6_state_is_unchanged_if_a_needed_write_is_not_allowed() {
     // These messages need no write: the same token again, and requests that are rejected.
     for message in [accept(one, 1), accept(other, 9), prepare(other)] {
         let answer = acceptor.handle_without_write(message, at(0));
-        assert!(matches!(answer, Some(Answer::Reply(_))), "{answer:?}");
+        assert_matches!(answer, Some(Answer::Reply(_)));
     }
     let held = timing().held();
     let remaining = held.saturating_sub(400 * MS);
@@ -403,7 +405,7 @@ fn i6_state_is_unchanged_if_a_needed_write_is_not_allowed() {
     let end = at(0).after(held);
     assert_eq!(acceptor.lease_status(end), free(Some(one)));
     let silent = acceptor.handle_without_write(release(one), at(400));
-    assert!(matches!(silent, Some(Answer::Silence)));
+    assert_matches!(silent, Some(Answer::Silence));
     assert_eq!(acceptor.lease_status(at(400)), free(Some(one)));
 }
 

@@ -95,6 +95,8 @@ impl Seal for NoSeal {
 
 #[cfg(all(test, not(mainstay_loom)))]
 mod tests {
+    use std::assert_matches;
+
     use futures::FutureExt as _;
 
     use super::*;
@@ -107,10 +109,10 @@ mod tests {
         let Some(Err(error)) = rejected else {
             panic!("{rejected:?}");
         };
-        assert!(matches!(error, Unsealed::Stale { high: seen } if seen == high));
+        assert_matches!(error, Unsealed::Stale { high: seen } if seen == high);
         assert_eq!(error.to_string(), "the resource has already seen term 7");
         let sealed = Seal::seal(&gate, high).now_or_never();
-        assert!(matches!(sealed, Some(Ok(()))));
+        assert_matches!(sealed, Some(Ok(())));
     }
 
     #[test]

@@ -132,6 +132,8 @@ impl StdError for GateError {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -164,7 +166,7 @@ mod tests {
         let source = rejection
             .source()
             .and_then(|source| source.downcast_ref::<StoreError>());
-        assert!(matches!(source, Some(StoreError::Failed)));
+        assert_matches!(source, Some(StoreError::Failed));
         let waits = GateError::Unrecorded.rejection(Name::from("ledger"));
         assert_eq!(waits.kind(), Kind::TermUnrecorded);
         assert!(waits.source().is_none());

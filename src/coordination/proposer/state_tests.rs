@@ -4,6 +4,7 @@ mod release;
 mod schedule;
 mod split;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::{state::MAX_COUNTER, *};
@@ -114,7 +115,7 @@ fn elect(proposer: &mut Proposer, now: Moment) -> Ballot {
     deliver_promises(proposer, ballot, None, 0, now);
     assert_eq!(proposer.handle(accepted(ballot, 0), now), Step::NONE);
     let step = proposer.handle(accepted(ballot, 1), now);
-    assert!(matches!(step.event, Some(Event::Elected(_))), "{step:?}");
+    assert_matches!(step.event, Some(Event::Elected(_)), "{step:?}");
     ballot
 }
 
@@ -302,7 +303,7 @@ fn own_leases_do_not_block_a_renewal() {
     };
     let _ = proposer.handle(promise(renewal, 0, live(held), 1), at(440));
     let step = proposer.handle(promise(renewal, 1, live(failed), 1), at(440));
-    assert!(matches!(step.send, Some(Message::Accept(_))), "{step:?}");
+    assert_matches!(step.send, Some(Message::Accept(_)), "{step:?}");
 }
 
 #[test]

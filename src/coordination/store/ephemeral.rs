@@ -65,6 +65,8 @@ impl TokenStore for EphemeralTokenStore {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::coordination::{FencingToken, Incarnation, NodeId, Owner};
 
@@ -93,7 +95,7 @@ mod tests {
             },
         ] {
             let rejected = store.record(late).unwrap_err();
-            assert!(matches!(rejected, StoreError::Behind { high } if high.number() == 7));
+            assert_matches!(rejected, StoreError::Behind { high } if high.number() == 7);
         }
         assert_eq!(store.load(), Some(record(7, 1)));
         store.record(record(u64::MAX, 2)).unwrap();

@@ -113,6 +113,8 @@ fn is_overloaded<E: 'static>(error: &E) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tower::load_shed::error::Overloaded;
+
     use super::*;
 
     #[test]

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::retry::Jitter;
 
@@ -61,7 +63,7 @@ fn largest_number_of_attempts_does_not_overflow_i1() {
             ReplaySafety::Safe,
             time::now(),
         );
-        assert!(matches!(next, RetryDecision::RetryAt(_)));
+        assert_matches!(next, RetryDecision::RetryAt(_));
     }
 }
 
@@ -75,10 +77,10 @@ fn only_transient_failures_are_retried_i2() {
         );
     }
     for failure in [Failure::transient(), Failure::overload()] {
-        assert!(matches!(
+        assert_matches!(
             fail_first_attempt(failure, ReplaySafety::Safe),
             RetryDecision::RetryAt(_)
-        ));
+        );
     }
 }
 
@@ -101,10 +103,10 @@ fn unsafe_requests_are_retried_only_if_not_run_i3() {
         );
     }
     let not_run = Failure::transient().with_executed(Executed::No);
-    assert!(matches!(
+    assert_matches!(
         fail_first_attempt(not_run, ReplaySafety::Unsafe),
         RetryDecision::RetryAt(_)
-    ));
+    );
 }
 
 #[test]
@@ -119,7 +121,7 @@ fn call_may_have_run_if_any_attempt_may_have_run_i6() {
         let mut state = state(9);
         for failure in failures {
             let next = fail(&mut state, failure, ReplaySafety::Safe, time::now());
-            assert!(matches!(next, RetryDecision::RetryAt(_)));
+            assert_matches!(next, RetryDecision::RetryAt(_));
         }
         assert_eq!(state.may_have_run(), expected, "{failures:?}");
     }
@@ -191,7 +193,7 @@ fn decorrelated_backoff_ignores_the_pushback_wait() {
     let mut state = state(9);
     let long = Failure::transient().with_pushback(Pushback::After(19 * SECOND));
     let next = state.decide(&config, long, ReplaySafety::Safe, now, &Rng::thread());
-    assert!(matches!(next, RetryDecision::RetryAt(at) if at >= now + 19 * SECOND));
+    assert_matches!(next, RetryDecision::RetryAt(at) if at >= now + 19 * SECOND);
     let next = state.decide(
         &config,
         Failure::transient(),

@@ -2,6 +2,7 @@
 
 pub mod support;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use mainstay::coordination::{AcquireError, LeaseStore as _};
@@ -28,8 +29,5 @@ async fn client() {
     let address = std::env::var("ADDRESS").unwrap().parse().unwrap();
     let mut lease = lease(&connect([address]).await, "clocks", 2);
     let taken = lease.acquire(None).await;
-    assert!(
-        matches!(taken, Err(AcquireError::Taken { .. })),
-        "{taken:?}"
-    );
+    assert_matches!(taken, Err(AcquireError::Taken { .. }));
 }

@@ -2,6 +2,7 @@
 
 pub mod support;
 
+use std::assert_matches;
 use std::error::Error as _;
 
 use etcd_client::{Client, ConnectOptions, Permission, PutOptions, Txn, TxnOp};
@@ -24,15 +25,9 @@ async fn every_operation_ends_while_the_server_hangs() {
     tokio::time::pause();
     let began = Instant::now();
     let renewed = holder.renew().await;
-    assert!(
-        matches!(renewed, Err(RenewError::Unknown { .. })),
-        "{renewed:?}"
-    );
+    assert_matches!(renewed, Err(RenewError::Unknown { .. }));
     let found = other.acquire(None).await;
-    assert!(
-        matches!(found, Err(AcquireError::Unavailable { .. })),
-        "{found:?}"
-    );
+    assert_matches!(found, Err(AcquireError::Unavailable { .. }));
     assert!(began.elapsed() < TTL, "{:?}", began.elapsed());
     tokio::time::resume();
     etcd.server.resume();
@@ -69,7 +64,7 @@ async fn deleted_key_ends_the_term() {
         .put("mainstay/lock/a", value, Some(same))
         .await
         .unwrap();
-    assert!(matches!(holder.renew().await, Err(RenewError::Lost)));
+    assert_matches!(holder.renew().await, Err(RenewError::Lost));
     client.delete("mainstay/lock/a", None).await.unwrap();
     let mut next = lease(&client, "a", 2);
     next.acquire(None).await.unwrap();

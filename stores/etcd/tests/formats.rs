@@ -2,6 +2,7 @@
 
 pub mod support;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use mainstay::coordination::{AcquireError, LeaseStore as _, NodeId};
@@ -31,7 +32,7 @@ async fn values_of_the_first_release_are_read() {
 
     let taken = lease(&client, "plain", 1).acquire(None).await.unwrap_err();
     let leader = Some(NodeId(u32::MAX));
-    assert!(matches!(taken, AcquireError::Taken { leader: found, .. } if found == leader));
+    assert_matches!(taken, AcquireError::Taken { leader: found, .. } if found == leader);
 
     let grant = lease(&client, "free", 1).acquire(None).await.unwrap();
     assert!(grant.token.number() > 1_000_000);
@@ -44,7 +45,7 @@ async fn value_of_a_later_version_blocks_the_lock() {
     client.put("mainstay/lock/new", "v2", None).await.unwrap();
     let mut waiting = lease(&client, "new", 1);
     let found = waiting.acquire(None).await.unwrap_err();
-    assert!(matches!(found, AcquireError::Taken { leader: None, .. }));
+    assert_matches!(found, AcquireError::Taken { leader: None, .. });
     let freed = timeout(Duration::from_millis(200), waiting.freed()).await;
     assert!(freed.is_err(), "the lock is not free");
     assert_eq!(lease(&client, "new", 1).observer().changed().await, None);
@@ -54,5 +55,5 @@ async fn value_of_a_later_version_blocks_the_lock() {
         .await
         .unwrap();
     let found = lease(&client, "raised", 1).acquire(None).await.unwrap_err();
-    assert!(matches!(found, AcquireError::Unavailable { .. }), "{found}");
+    assert_matches!(found, AcquireError::Unavailable { .. }, "{found}");
 }

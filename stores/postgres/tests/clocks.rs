@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use mainstay::coordination::{AcquireError, LeaseStore as _};
@@ -49,11 +50,8 @@ async fn client() {
     let database = Database::new(pool(address, 2));
     let store = PostgresStore::new(&database);
     let claimed = store.claim(&claim_to_one_key()).await.unwrap();
-    assert!(matches!(claimed, Claimed::InFlight { .. }), "{claimed:?}");
+    assert_matches!(claimed, Claimed::InFlight { .. });
     let mut lease = PostgresLease::new(&database, "clocks").unwrap();
     let taken = lease.acquire(None).await;
-    assert!(
-        matches!(taken, Err(AcquireError::Taken { .. })),
-        "{taken:?}"
-    );
+    assert_matches!(taken, Err(AcquireError::Taken { .. }));
 }

@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -45,7 +46,7 @@ async fn transaction_of_an_old_term_is_rejected() {
     let largest = FencingToken::from_number(u64::MAX).unwrap();
     let transaction = client.transaction().await.unwrap();
     let checked = fence.check(&transaction, largest).await;
-    assert!(matches!(checked, Err(Error::Stale)), "{checked:?}");
+    assert_matches!(checked, Err(Error::Stale));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -197,7 +198,7 @@ async fn terms_that_a_restore_has_lost_keep_their_tokens() {
             assert!(token > *lost, "{token} after {lost}");
             let transaction = client.transaction().await.unwrap();
             let checked = next.fence().check(&transaction, *lost).await;
-            assert!(matches!(checked, Err(Error::Stale)), "{checked:?}");
+            assert_matches!(checked, Err(Error::Stale));
         }
         next.release().await;
     }
@@ -225,7 +226,7 @@ async fn tokens_are_exhausted_at_the_largest_bigint() {
     assert_eq!(found.token, token(largest));
     for floor in [None, Some(token(largest)), Some(token(u64::MAX))] {
         let found = lease.acquire(floor).await;
-        assert!(matches!(found, Err(AcquireError::Exhausted)), "{found:?}");
+        assert_matches!(found, Err(AcquireError::Exhausted));
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use mainstay::coordination::{AcquireError, LeaseStore as _};
@@ -35,11 +36,8 @@ async fn client() {
     let connection = connect(address).await;
     let store = RedisStore::new(connection.clone(), RedisConfig::default());
     let claimed = store.claim(&claim_to_one_key()).await.unwrap();
-    assert!(matches!(claimed, Claimed::InFlight { .. }), "{claimed:?}");
+    assert_matches!(claimed, Claimed::InFlight { .. });
     let mut lease = RedisLease::new("clocks", connection, RedisConfig::default()).unwrap();
     let taken = lease.acquire(None).await;
-    assert!(
-        matches!(taken, Err(AcquireError::Taken { .. })),
-        "{taken:?}"
-    );
+    assert_matches!(taken, Err(AcquireError::Taken { .. }));
 }

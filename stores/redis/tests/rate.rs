@@ -4,6 +4,7 @@
 
 mod support;
 
+use std::assert_matches;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::pin::Pin;
 use std::process::{Command, Stdio};
@@ -105,7 +106,7 @@ async fn call_is_charged_to_all_limits_or_none() {
         .exec_async(&mut admin)
         .await
         .unwrap();
-    assert!(matches!(charge(0, HOUR).await, Err(Error::Unreadable)));
+    assert_matches!(charge(0, HOUR).await, Err(Error::Unreadable));
 }
 
 #[tokio::test]

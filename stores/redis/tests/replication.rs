@@ -5,6 +5,7 @@ mod planned_failover;
 mod primary;
 mod support;
 
+use std::assert_matches;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -155,7 +156,7 @@ async fn cluster_grants_each_key_once() {
     // `WAIT` reaches the node of the key, which has no replica.
     let confirming = RedisStore::new(connection.clone(), RedisConfig::default().replicas(1));
     let error = confirming.claim(&claim()).await.unwrap_err();
-    assert!(matches!(error, Error::Unconfirmed { replicas: 0 }));
+    assert_matches!(error, Error::Unconfirmed { replicas: 0 });
     let store = Arc::new(RedisStore::new(connection, RedisConfig::default()));
     assert_eq!(store.eviction_policy().await.unwrap(), None);
     let contest = Contest {
@@ -269,17 +270,11 @@ async fn cancelled_writes_are_not_sent() {
         .map(|claim| claim.as_mut().poll(&mut cx))
         .collect();
     let last = polled.pop().unwrap();
-    assert!(matches!(
-        last,
-        std::task::Poll::Ready(Err(Error::Overloaded))
-    ));
+    assert_matches!(last, std::task::Poll::Ready(Err(Error::Overloaded)));
     assert!(polled.iter().all(std::task::Poll::is_pending));
     drop(waiting);
     primary.server.resume();
-    assert!(matches!(
-        blocking.await,
-        Err(Error::Unconfirmed { replicas: 0 })
-    ));
+    assert_matches!(blocking.await, Err(Error::Unconfirmed { replicas: 0 }));
     // A release needs no replica.
     assert_eq!(store.release(&first).await.unwrap(), Fenced::Applied);
     assert_eq!(tell(&primary, "DBSIZE").await, "0");

@@ -1,5 +1,6 @@
 //! Campaigns: how a node becomes the leader, and how it waits for that.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -96,7 +97,7 @@ async fn taken_lease_is_requested_again_after_suggested_time() {
     let (guard, ()) = tokio::join!(election.campaign(), async {
         settle().await;
         let known = election.leadership();
-        assert!(matches!(known, Leadership::Follower { leader: it } if it == leader));
+        assert_matches!(known, Leadership::Follower { leader: it } if it == leader);
     });
     assert!(guard.unwrap().is_valid());
     let requested = server.times(|op| matches!(op, Op::Acquire(_)));

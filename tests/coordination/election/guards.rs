@@ -1,5 +1,6 @@
 //! The lease guard and the work under it.
 
+use std::assert_matches;
 use std::cell::Cell;
 use std::future::pending;
 use std::time::Duration;
@@ -30,7 +31,7 @@ async fn resign_drops_work_and_then_releases_lease() {
         drop(kept);
     });
     assert_eq!(resigned, Resigned::Free);
-    assert!(matches!(server.released()[..], [301..=303]));
+    assert_matches!(server.released()[..], [301..=303]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -48,7 +49,7 @@ async fn resign_waits_for_unfinished_work_up_to_grace() {
         let waited = start.elapsed();
         assert!((waits..=waits + GRAIN).contains(&waited), "{waited:?}");
         sleep(3 * SECOND).await;
-        assert!(matches!(server.released()[..], [2000..=2002]), "{grace:?}");
+        assert_matches!(server.released()[..], [2000..=2002], "{grace:?}");
         drop(kept);
     }
 }

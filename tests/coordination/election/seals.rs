@@ -1,5 +1,6 @@
 //! A new term locks out earlier terms before it begins.
 
+use std::assert_matches;
 use std::collections::VecDeque;
 use std::future::pending;
 use std::sync::{Arc, Mutex};
@@ -79,7 +80,7 @@ async fn term_is_reported_after_seal_and_renewed_during_it() {
     assert!(server.times(|op| op == Op::Renewed).len() >= 2);
     settle().await;
     let seen = changes.lock().unwrap().clone();
-    assert!(matches!(seen[..], [(1700..=1702, "elected")]), "{seen:?}");
+    assert_matches!(seen[..], [(1700..=1702, "elected")], "{seen:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,7 +91,7 @@ async fn hanging_seal_releases_first_lease_and_campaigns_again() {
     assert_eq!(guard.token(), token(2));
     assert_eq!(*seal.requested.lock().unwrap(), [1, 2]);
     let released = server.released();
-    assert!(matches!(released[..], [1800..=1802]), "{released:?}");
+    assert_matches!(released[..], [1800..=1802], "{released:?}");
     let requested = server.times(|op| matches!(op, Op::Acquire(_)));
     assert!(
         requested[1] >= released[0] + 180,
@@ -175,7 +176,7 @@ async fn campaign_cancelled_during_seal_releases_lease() {
     let (election, server) = sealed_by(ScriptedSeal::new([SealResult::Hangs]));
     assert!(timeout(100 * MS, election.campaign()).await.is_err());
     settle().await;
-    assert!(matches!(server.released()[..], [100..=102]));
+    assert_matches!(server.released()[..], [100..=102]);
     assert!(!server.is_held());
     let start = Instant::now();
     assert_eq!(election.campaign().await.unwrap().token(), token(2));

@@ -1,5 +1,6 @@
 //! Terms: renewals, and how a term ends.
 
+use std::assert_matches;
 use std::future::pending;
 use std::time::Duration;
 
@@ -62,8 +63,9 @@ async fn unknown_renewal_keeps_old_deadline() {
     let words: Vec<_> = seen.iter().map(|(_, word)| *word).collect();
     assert_eq!(words, ["elected", "at risk", "expiring", "lost"]);
     let times: Vec<_> = seen.iter().map(|(at, _)| *at).collect();
-    assert!(
-        matches!(times[..], [0, 1000..=1002, 1800..=1802, 1900..=1905]),
+    assert_matches!(
+        times[..],
+        [0, 1000..=1002, 1800..=1802, 1900..=1905],
         "{times:?}"
     );
     assert_eq!(

@@ -1,5 +1,6 @@
 //! `try_campaign` waits for a release of its own election, but not for a lock that is in use.
 
+use std::assert_matches;
 use std::future::pending;
 use std::pin::pin;
 
@@ -20,7 +21,7 @@ fn with_slow_release() -> (LeaderElection, LeaseServer) {
 #[track_caller]
 fn assert_none_at_once(election: &LeaderElection) {
     let tried = election.try_campaign().now_or_never();
-    assert!(matches!(tried, Some(Ok(None))), "{tried:?}");
+    assert_matches!(tried, Some(Ok(None)));
 }
 
 async fn wins(election: &LeaderElection) -> bool {

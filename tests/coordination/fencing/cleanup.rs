@@ -1,5 +1,6 @@
 //! A call releases everything that it holds, however it ends.
 
+use std::assert_matches;
 use std::future::pending;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -121,10 +122,10 @@ async fn unready_service_holds_no_permit() {
     assert!(call(&service, request_of_term(2)).now_or_never().is_none());
     assert_eq!(gate.snapshot().high(), None);
     watch.readiness(Readiness::Fail);
-    assert!(matches!(
+    assert_matches!(
         call(&service, request_of_term(2)).await,
         Err(Error::Inner(_))
-    ));
+    );
     assert_empty(&gate, "a readiness that failed");
 }
 

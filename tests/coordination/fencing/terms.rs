@@ -1,5 +1,6 @@
 //! The start of a new term.
 
+use std::assert_matches;
 use std::error::Error as _;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
@@ -128,7 +129,7 @@ async fn failed_store_rejects_with_its_error_and_next_call_retries() {
         (Kind::TermUnrecorded, Executed::No, "ledger")
     );
     let source = rejected.source().unwrap().downcast_ref::<StoreError>();
-    assert!(matches!(source, Some(StoreError::Failed)));
+    assert_matches!(source, Some(StoreError::Failed));
     assert_eq!(watch.calls(), 0);
     orders.send(true).unwrap();
     assert!(call(&service, request_of_term(4)).await.is_ok());
@@ -175,7 +176,7 @@ async fn waiting_call_keeps_deadline_of_its_caller() {
     let mut call = call.await;
     assert!(call.step().is_pending());
     drop(old);
-    assert!(matches!(call.step(), Poll::Ready(Ok(Some(term))) if term == token(2)));
+    assert_matches!(call.step(), Poll::Ready(Ok(Some(term))) if term == token(2));
     assert_eq!(*seen.lock().unwrap(), Some(deadline));
     assert_eq!(Deadline::current(), None);
 }

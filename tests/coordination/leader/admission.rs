@@ -1,5 +1,7 @@
 //! Admission: which calls are forwarded, and what the request carries.
 
+use std::assert_matches;
+
 use futures::FutureExt;
 use mainstay::coordination::{LeaderConfig, LeaderLayer, ManualClock, ManualSeat, NodeId, Term};
 use mainstay::{Executed, Kind};
@@ -145,13 +147,13 @@ async fn inner_call_and_readiness_errors_pass_through() {
     let fixture = fixture();
     fixture.seat.lead(token(1));
     fixture.watch.play([Act::fail()]);
-    assert!(matches!(fixture.call().await, Err(Error::Inner(_))));
+    assert_matches!(fixture.call().await, Err(Error::Inner(_)));
     fixture.watch.readiness(Readiness::Fail);
     let mut service = fixture.service.clone();
     for _ in 0..2 {
         // Each call uses a fresh instance, because an instance that failed is not polled again.
         let response = service.call(fixture.request()).await;
-        assert!(matches!(response, Err(Error::Inner(_))));
+        assert_matches!(response, Err(Error::Inner(_)));
     }
     fixture.assert_nothing_leaked();
 }

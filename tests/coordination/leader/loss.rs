@@ -1,5 +1,6 @@
 //! Calls whose term ends while they run.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -147,8 +148,9 @@ async fn response_after_end_of_term_is_rejected() {
     seat.lead(token(2));
     let fails = Message::default().with("fails", "");
     let response = service.ready().await.unwrap().call(fails).await;
-    assert!(
-        matches!(response, Err(Error::Inner("it failed"))),
+    assert_matches!(
+        response,
+        Err(Error::Inner("it failed")),
         "an error contains no stale data: {response:?}"
     );
 }

@@ -1,5 +1,6 @@
 //! Each call is counted once, by its result.
 
+use std::assert_matches;
 use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt;
@@ -80,8 +81,9 @@ async fn timed_layer_records_duration_of_completed_calls() {
     fixture.call().await.unwrap();
     drop(fixture.begin());
     let durations = metrics.durations();
-    assert!(
-        matches!(durations[..], [0.05..0.06]),
+    assert_matches!(
+        durations[..],
+        [0.05..0.06],
         "the cancelled call is not recorded: {durations:?}"
     );
 }

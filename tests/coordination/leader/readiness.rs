@@ -1,5 +1,6 @@
 //! Calls that wait until the inner service is ready.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
@@ -21,7 +22,7 @@ async fn follower_does_not_poll_inner_service_for_readiness() {
         fixture.watch.readiness(readiness);
         let mut service = fixture.service.clone();
         let polled = service.poll_ready(&mut Context::from_waker(Waker::noop()));
-        assert!(matches!(polled, Poll::Ready(Ok(()))), "{readiness:?}");
+        assert_matches!(polled, Poll::Ready(Ok(())), "{readiness:?}");
         let response = service.call(fixture.request()).now_or_never();
         assert_eq!(rejection_details(response.expect("at once")), NOT_LEADER);
     }

@@ -1,6 +1,7 @@
 //! An acceptor responds only after its store has the record, and never again after the store
 //! failed.
 
+use std::assert_matches;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -22,10 +23,7 @@ async fn request_for_other_resource_is_rejected() {
     for other in ["", "ledge", "ledger2", "Ledger"] {
         request.resource = other.into();
         let error = acceptor.clone().oneshot(request.clone()).await.unwrap_err();
-        assert!(
-            matches!(&error, AcceptorError::Resource { serves } if &**serves == RESOURCE),
-            "{error}"
-        );
+        assert_matches!(&error, AcceptorError::Resource { serves } if &**serves == RESOURCE, "{error}");
     }
     let mut other = wait(TTL);
     other.resource = "other".into();
@@ -50,7 +48,7 @@ async fn new_acceptor_is_silent_during_quarantine() {
     assert_eq!(ask().await.unwrap(), LeaseResponse::Silence);
     tokio::time::advance(nanosecond).await;
     let response = ask().await.unwrap();
-    assert!(matches!(response, LeaseResponse::Reply(Reply::Promise(_))));
+    assert_matches!(response, LeaseResponse::Reply(Reply::Promise(_)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,10 +124,7 @@ async fn acceptor_stays_failed_after_store_failure_or_panic() {
         let disk = FaultyStore::new(disk);
         let acceptor = acceptor_with(1, disk.clone());
         let failed = |error: AcceptorError| {
-            assert!(
-                matches!(&error, AcceptorError::Failed { source } if source.is_some() == has_cause),
-                "{error:?}"
-            );
+            assert_matches!(&error, AcceptorError::Failed { source } if source.is_some() == has_cause);
             assert_eq!(std::error::Error::source(&error).is_some(), has_cause);
         };
         failed(
@@ -162,7 +157,7 @@ async fn store_failure_ends_waiting_requests() {
     // The owner's next term.
     let next = accept(ballot(held.counter + 1, 7), 2);
     assert!(acceptor.clone().oneshot(next).await.is_err());
-    assert!(matches!(waiting.step(), Poll::Ready(Err(_))));
+    assert_matches!(waiting.step(), Poll::Ready(Err(_)));
 }
 
 #[test]
@@ -174,10 +169,7 @@ fn write_that_the_runtime_never_ran_changes_nothing() {
     let acceptor = acceptor_with(1, disk.clone());
     let entered = handle.enter();
     let response = executor::block_on(acceptor.clone().oneshot(accept(ballot(1, 7), 1)));
-    assert!(
-        matches!(response, Err(AcceptorError::Stopped)),
-        "{response:?}"
-    );
+    assert_matches!(response, Err(AcceptorError::Stopped));
     drop(entered);
     assert_eq!(disk.load(), None);
     let response = executor::block_on(acceptor.oneshot(accept(ballot(2, 8), 1)));

@@ -1,5 +1,7 @@
 //! Dropping a call after any number of polls leaves a valid state.
 
+use std::assert_matches;
+
 use mainstay::coordination::{LeaseStore, QuorumLease, RenewError};
 use mainstay::test_util::Stepper;
 use test_support::MS;
@@ -57,7 +59,7 @@ async fn dropped_acquire_releases_the_lease() {
         }
         assert!(cluster.is_idle(), "{polls}");
         let renewed = cluster.one.renew().await;
-        assert!(matches!(renewed, Err(RenewError::Lost)), "{polls}");
+        assert_matches!(renewed, Err(RenewError::Lost), "{polls}");
         cluster.one.release().await;
         tokio::time::sleep(10 * MS).await;
         cluster.other_node_acquires().await;

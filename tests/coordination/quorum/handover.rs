@@ -1,5 +1,6 @@
 //! The time from one leader to the next.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use mainstay::coordination::protocol::Ask;
@@ -101,7 +102,7 @@ async fn wait_requests_are_not_more_frequent_than_the_setting() {
     for (link, before) in links.iter().zip(before) {
         let waits = link.count() - before;
         assert!((9..=10).contains(&waits), "{waits}");
-        assert!(matches!(link.seen().last(), Some(Ask::Wait { .. })));
+        assert_matches!(link.seen().last(), Some(Ask::Wait { .. }));
         assert_eq!((link.active(), link.max_active()), (0, 1));
     }
 }

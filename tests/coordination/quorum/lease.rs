@@ -1,5 +1,6 @@
 //! A lease is acquired, renewed and released, and invalid settings are rejected.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -82,25 +83,22 @@ fn incarnation_is_random_unless_configured() {
 #[tokio::test(start_paused = true)]
 async fn renewal_without_a_lease_fails_without_requests() {
     let (mut one, links) = Net::new(3).node(1);
-    assert!(matches!(one.renew().await, Err(RenewError::Lost)));
+    assert_matches!(one.renew().await, Err(RenewError::Lost));
     let grant = one.acquire(None).await.unwrap();
     settle().await;
     let asked = links[0].count();
     let clock = one.clock();
     // During the margin the lease is held, but cannot be renewed.
     advance(grant.usable_until.since(clock.now())).await;
-    assert!(matches!(
-        one.renew().await,
-        Err(RenewError::Unknown { source: None })
-    ));
+    assert_matches!(one.renew().await, Err(RenewError::Unknown { source: None }));
     let before = grant.ends.before(Duration::from_nanos(1));
     advance(before.since(clock.now())).await;
-    assert!(matches!(one.renew().await, Err(RenewError::Unknown { .. })));
+    assert_matches!(one.renew().await, Err(RenewError::Unknown { .. }));
     advance(Duration::from_nanos(1)).await;
-    assert!(matches!(one.renew().await, Err(RenewError::Lost)));
+    assert_matches!(one.renew().await, Err(RenewError::Lost));
     assert_eq!(links[0].count(), asked);
     one.release().await;
-    assert!(matches!(one.renew().await, Err(RenewError::Lost)));
+    assert_matches!(one.renew().await, Err(RenewError::Lost));
 }
 
 #[tokio::test(start_paused = true)]
@@ -118,11 +116,11 @@ async fn clock_jump_past_the_end_loses_the_lease() {
         clock.jump(2 * TTL);
     };
     let (renewed, ()) = tokio::join!(one.renew(), jump);
-    assert!(matches!(renewed, Err(RenewError::Lost)), "{renewed:?}");
+    assert_matches!(renewed, Err(RenewError::Lost));
     assert!(one.renew().await.is_err());
     // The lease has ended for this node, but not for the acceptors, whose clocks have not jumped.
     let taken = one.acquire(None).await;
-    assert!(matches!(taken, Err(AcquireError::Taken { .. })));
+    assert_matches!(taken, Err(AcquireError::Taken { .. }));
     advance(timing().held()).await;
     assert_eq!(one.acquire(None).await.unwrap().token, token(2));
 }
@@ -149,7 +147,7 @@ async fn token_is_above_the_floor_or_tokens_are_exhausted() {
     assert_eq!(one.acquire(floor).await.unwrap().token, token(42));
     one.release().await;
     let most = one.acquire(Some(token(u64::MAX))).await;
-    assert!(matches!(most, Err(AcquireError::Exhausted)), "{most:?}");
+    assert_matches!(most, Err(AcquireError::Exhausted));
 }
 
 #[tokio::test(start_paused = true)]
@@ -189,7 +187,7 @@ async fn renewal_in_process_is_ready_at_once_without_allocation() {
     for _ in 0..100 {
         let measured = measure(|| {
             let renewal = pin!(lease.renew());
-            assert!(matches!(renewal.poll(&mut cx), Poll::Ready(Ok(_))));
+            assert_matches!(renewal.poll(&mut cx), Poll::Ready(Ok(_)));
         });
         assert_eq!(measured.count_total, 0);
     }

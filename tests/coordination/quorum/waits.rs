@@ -1,6 +1,7 @@
 //! An acceptor notifies waiting requests of the release of a lease. Their number and duration are
 //! limited.
 
+use std::assert_matches;
 use std::future::{Ready, ready};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
@@ -24,10 +25,7 @@ async fn wait_without_a_lease_ends_at_once() {
     let acceptor = acceptor(1);
     for within in [Duration::ZERO, TTL, Duration::MAX] {
         let mut waiting = Stepper::new(acceptor.clone().oneshot(wait(within)));
-        assert!(matches!(
-            waiting.step(),
-            Poll::Ready(Ok(LeaseResponse::Free { .. }))
-        ));
+        assert_matches!(waiting.step(), Poll::Ready(Ok(LeaseResponse::Free { .. })));
     }
 }
 
@@ -49,10 +47,7 @@ async fn release_ends_a_wait_but_renewal_does_not() {
         assert!(waiting.step().is_pending(), "the lease is still held");
     }
     let _ = acceptor.clone().oneshot(release(renewed)).await.unwrap();
-    assert!(matches!(
-        waiting.step(),
-        Poll::Ready(Ok(LeaseResponse::Free { .. }))
-    ));
+    assert_matches!(waiting.step(), Poll::Ready(Ok(LeaseResponse::Free { .. })));
 }
 
 #[tokio::test(start_paused = true)]
@@ -97,10 +92,7 @@ async fn wait_with_full_queue() {
     assert!(refused(waiting().step()));
     let _ = acceptor.clone().oneshot(release(held)).await.unwrap();
     for mut one in all.into_iter().chain([last]) {
-        assert!(matches!(
-            one.step(),
-            Poll::Ready(Ok(LeaseResponse::Free { .. }))
-        ));
+        assert_matches!(one.step(), Poll::Ready(Ok(LeaseResponse::Free { .. })));
     }
 }
 

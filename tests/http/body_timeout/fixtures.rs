@@ -1,5 +1,6 @@
 //! Scripted bodies, and functions that read them.
 
+use std::assert_matches;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
@@ -165,7 +166,7 @@ where
     B::Error: Into<BoxError>,
 {
     for _ in 0..3 {
-        assert!(matches!(poll(body), Poll::Ready(None)));
+        assert_matches!(poll(body), Poll::Ready(None));
         assert!(body.is_end_stream());
         assert_eq!(body.size_hint().exact(), Some(0));
     }

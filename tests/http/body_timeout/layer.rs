@@ -1,5 +1,6 @@
 //! The layer: its limits, and its position in a stack.
 
+use std::assert_matches;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -212,7 +213,7 @@ async fn clone_of_the_layer_shares_its_settings() {
     });
     let mut service = clone.layer(fails);
     let call = service.ready().await.unwrap().call(Request::new(()));
-    assert!(matches!(call.await, Err(Error::Inner(Broken(1)))));
+    assert_matches!(call.await, Err(Error::Inner(Broken(1))));
 }
 
 /// The limits also apply to request bodies.

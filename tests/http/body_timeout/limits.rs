@@ -1,5 +1,6 @@
 //! Which limit ends a body, and when.
 
+use std::assert_matches;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -158,7 +159,7 @@ async fn passed_deadline_ends_a_pending_body_immediately() {
     let items = vec![(Duration::ZERO, data("a")), (NEVER, data("b"))];
     let mut body = Box::pin(TimedBody::new(paced(items, true), limits, "db"));
     let polled = poll(&mut body);
-    assert!(matches!(polled, Poll::Ready(Some(Ok(text))) if text == "a"));
+    assert_matches!(polled, Poll::Ready(Some(Ok(text))) if text == "a");
     let Poll::Ready(Some(Err(error))) = poll(&mut body) else {
         panic!("the deadline has passed");
     };
@@ -177,7 +178,7 @@ async fn never_pending_body_is_ended_within_64_frames() {
         let mut body = Box::pin(TimedBody::new(endless, limits, "db"));
         for frame in 0..1000 {
             let polled = poll(&mut body);
-            assert!(matches!(polled, Poll::Ready(Some(Ok(_)))), "{frame}");
+            assert_matches!(polled, Poll::Ready(Some(Ok(_))), "{frame}");
         }
         advance(SECOND).await;
         let late = (0..=64).find_map(|frame| match poll(&mut body) {
@@ -199,7 +200,7 @@ async fn idle_does_not_end_a_never_pending_body() {
     for frame in 0..200 {
         advance(60 * SECOND).await;
         let polled = poll(&mut body);
-        assert!(matches!(polled, Poll::Ready(Some(Ok(_)))), "{frame}");
+        assert_matches!(polled, Poll::Ready(Some(Ok(_))), "{frame}");
     }
 }
 

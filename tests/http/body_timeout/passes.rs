@@ -1,5 +1,6 @@
 //! Results that pass through unchanged, and their cost.
 
+use std::assert_matches;
 use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
@@ -25,7 +26,7 @@ fn frames_trailers_and_size_hints_pass_through() {
     let mut body = Box::pin(TimedBody::new(full(), all(), "db"));
     assert_eq!(body.size_hint().exact(), full().size_hint().exact());
     assert!(!body.is_end_stream());
-    assert!(matches!(poll(&mut body), Poll::Ready(Some(Ok(text))) if text == "abc"));
+    assert_matches!(poll(&mut body), Poll::Ready(Some(Ok(text))) if text == "abc");
     assert_over(&mut body);
 
     let text = ["a", "", "bcd", "e"];
@@ -105,7 +106,7 @@ impl Body for Counted {
 fn size_hint_matches_the_inner_body_at_every_frame() {
     let mut body = Box::pin(TimedBody::new(Counted(200), all(), "db"));
     for left in (0..200).rev() {
-        assert!(matches!(poll(&mut body), Poll::Ready(Some(Ok(_)))));
+        assert_matches!(poll(&mut body), Poll::Ready(Some(Ok(_))));
         assert_eq!(body.size_hint().exact(), Some(left));
         assert!(!body.is_end_stream());
     }

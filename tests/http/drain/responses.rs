@@ -1,5 +1,6 @@
 //! The header `Connection: close`, and the delay of a response.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -147,7 +148,7 @@ async fn inner_error_passes_through_and_the_body_is_drained() {
     let (client, request) = upload(LONG);
     let inner = service_fn(async |_| Err::<Response<String>, _>(Broken));
     let result = DrainBodyLayer::new().layer(inner).oneshot(request).await;
-    assert!(matches!(result, Err(Broken)));
+    assert_matches!(result, Err(Broken));
     assert!(client.is_open());
 }
 

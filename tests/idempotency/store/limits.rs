@@ -1,5 +1,6 @@
 //! Tests of a full memory store.
 
+use std::assert_matches;
 use std::pin::pin;
 use std::task::{Context, Waker};
 
@@ -39,7 +40,7 @@ async fn store_for_one_key_holds_one() {
         assert_eq!(claims(&store, &first).await, ACQUIRED);
         assert_eq!(claims(&store, &claim(2, 2)).await, Claimed::Full);
         // A claim of a known key still gets a response, and its result is stored.
-        assert!(matches!(lookup(&store, 1).await, Claimed::InFlight { .. }));
+        assert_matches!(lookup(&store, 1).await, Claimed::InFlight { .. });
         assert_eq!(store.renew(&first).await, Ok(Fenced::Applied));
         let large = finishes(&store, &first, record(1 << 20)).await;
         assert_eq!(large, Fenced::Applied);

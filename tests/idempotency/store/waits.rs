@@ -1,5 +1,6 @@
 //! Tests of waiting for a claimed key.
 
+use std::assert_matches;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
@@ -102,7 +103,7 @@ async fn change_before_the_first_poll_is_not_missed() {
     let first = claim(1, 1);
     assert_eq!(claims(&store, &first).await, ACQUIRED);
     let rejected = claims(&store, &claim(1, 2)).await;
-    assert!(matches!(rejected, Claimed::InFlight { .. }));
+    assert_matches!(rejected, Claimed::InFlight { .. });
     let mut changed = pin!(store.changed(&first.key, LONG));
     // The key changes after the future was created and before its first poll.
     assert_eq!(store.release(&first).await, Ok(Fenced::Applied));

@@ -1,5 +1,6 @@
 //! The limits of the clocks, and their stamps in headers.
 
+use std::assert_matches;
 use std::collections::HashSet;
 use std::convert::Infallible;
 use std::time::{Duration, UNIX_EPOCH};
@@ -181,10 +182,10 @@ async fn handler_gets_the_error_unless_the_stamp_is_malformed() {
 async fn client_keeps_a_response_with_a_bad_stamp() {
     let response = call(hybrid(1000), hybrid(2000)).await;
     assert_eq!(response.status(), 200);
-    assert!(matches!(
+    assert_matches!(
         response.extensions().get(),
         Some(StampError::TimeAhead { .. })
-    ));
+    );
 
     let plain = service_fn(async |_: Request<()>| Ok::<_, Infallible>(Response::new(())));
     let client = StampLayer::client(LamportClock::new()).layer(plain);

@@ -1,5 +1,7 @@
 //! The wire formats. The samples of a released version never change.
 
+use std::assert_matches;
+
 use mainstay::Rng;
 use mainstay_replication::clock::{HybridStamp, LamportStamp, VectorStamp};
 use mainstay_replication::replica::{
@@ -149,6 +151,6 @@ async fn largest_page_fits_the_limit_for_messages() {
         .oneshot(request(0, Ask::Tags(Node::ROOT, None)))
         .await
         .unwrap();
-    assert!(matches!(&response.reply, Reply::Tags(page) if page.len() == 256));
+    assert_matches!(&response.reply, Reply::Tags(page) if page.len() == 256);
     assert!(serde_json::to_vec(&response).unwrap().len() <= MAX_MESSAGE_BYTES);
 }

@@ -1,5 +1,6 @@
 //! Each row of the table of failures, and bad input.
 
+use std::assert_matches;
 use std::iter::repeat_n;
 use std::time::Duration;
 
@@ -117,7 +118,7 @@ async fn oversized_state_stops_only_its_saga() {
     assert_eq!(order(&sagas, "8").await, "done");
     assert!(sagas.prepare("9", vec!["x".repeat(96)]).is_ok());
     let large = sagas.start("9", vec!["x".repeat(97)]).await;
-    assert!(matches!(large, Err(Error::State(_))));
+    assert_matches!(large, Err(Error::State(_)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -143,11 +144,11 @@ async fn invalid_and_unknown_ids_are_errors() {
     let sagas = Shop::default().runner();
     for id in ["", "a\0", "a\n", "ä", &"x".repeat(256)] {
         let started = sagas.start(id, State::new()).await;
-        assert!(matches!(started, Err(Error::InvalidId(_))), "{id:?}");
+        assert_matches!(started, Err(Error::InvalidId(_)), "{id:?}");
     }
     assert_eq!(order(&sagas, &"~".repeat(255)).await, "done");
-    assert!(matches!(sagas.outcome("7").await, Err(Error::NotFound)));
-    assert!(matches!(sagas.retry("7").await, Err(Error::NotFound)));
+    assert_matches!(sagas.outcome("7").await, Err(Error::NotFound));
+    assert_matches!(sagas.retry("7").await, Err(Error::NotFound));
 }
 
 #[tokio::test(start_paused = true)]

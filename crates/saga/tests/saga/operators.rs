@@ -1,5 +1,6 @@
 //! The calls for operators.
 
+use std::assert_matches;
 use std::future::ready;
 use std::iter::repeat_n;
 use std::sync::{Arc, Mutex};
@@ -133,12 +134,12 @@ async fn confirmed_state_reaches_only_the_undo_of_its_step() {
             tokio::spawn(sagas.clone().run(std::future::pending()));
             sagas.start("7", String::new()).await.unwrap();
             for &receipt in receipts {
-                assert!(matches!(sagas.outcome("7").await, Ok(Ended::Stuck(_))));
+                assert_matches!(sagas.outcome("7").await, Ok(Ended::Stuck(_)));
                 let seen = sagas.inspect("7").await.unwrap().revision();
                 let confirmed = sagas.confirm_happened("7", seen, receipt.to_owned());
                 assert!(confirmed.await.unwrap());
             }
-            assert!(matches!(sagas.outcome("7").await, Ok(Ended::Undone(_))));
+            assert_matches!(sagas.outcome("7").await, Ok(Ended::Undone(_)));
             let expected = ["found", "reserved", "quoted"];
             assert_eq!(
                 *undone.lock().unwrap(),
@@ -176,7 +177,7 @@ async fn settling_ends_a_saga_of_any_version_without_a_call() {
         "version 1"
     ));
     let large = sagas.settle("7", seen, Settled::Done(vec!["x".repeat(100)]));
-    assert!(matches!(large.await, Err(Error::State(_))));
+    assert_matches!(large.await, Err(Error::State(_)));
     let done = Settled::Done(vec!["by hand".into()]);
     assert!(new.settle("7", seen, done).await.unwrap());
     let refunded = || Settled::Undone("refunded by hand".into());
@@ -254,7 +255,7 @@ async fn pages_have_each_saga_once_and_all_are_retried_once() {
         assert_eq!(sagas.list(status, None, limit).await.unwrap().len(), size);
     }
     let invalid = sagas.list(Status::Done, Some("\0"), 1).await;
-    assert!(matches!(invalid, Err(Error::InvalidId(_))));
+    assert_matches!(invalid, Err(Error::InvalidId(_)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! Logs that have only the required methods, and the reads that waiting callers cause.
 
+use std::assert_matches;
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
@@ -66,7 +67,7 @@ async fn minimal_log_runs_sagas_and_operator_commands() {
     for id in ["c", "b", "a"] {
         let staged = sagas.prepare(id, State::new()).unwrap();
         shop.log.create(&staged, secs(0)).await.unwrap();
-        assert!(matches!(sagas.outcome(id).await, Ok(Ended::Stuck(_))));
+        assert_matches!(sagas.outcome(id).await, Ok(Ended::Stuck(_)));
     }
     let page = sagas.list(Status::Stuck, Some("a"), 1).await.unwrap();
     assert_eq!((page.len(), page[0].id()), (1, "b"));
@@ -75,8 +76,8 @@ async fn minimal_log_runs_sagas_and_operator_commands() {
         assert_eq!(confirmed.unwrap(), is_first);
     }
     assert_eq!(sagas.retry_all().await.unwrap(), 2);
-    assert!(matches!(sagas.outcome("a").await, Ok(Ended::Done(_))));
-    assert!(matches!(sagas.outcome("b").await, Ok(Ended::Undone(_))));
+    assert_matches!(sagas.outcome("a").await, Ok(Ended::Done(_)));
+    assert_matches!(sagas.outcome("b").await, Ok(Ended::Undone(_)));
     let done = sagas.list(Status::Done, None, 1).await.unwrap();
     assert_eq!((done.len(), done[0].id()), (1, "a"));
 }
@@ -101,7 +102,7 @@ async fn waiting_callers_share_their_reads_and_leave_none_behind() {
     sleep(secs(10)).await;
     assert!((20..=40).contains(&reads.load(SeqCst)), "{reads:?}");
     assert!(timeout(secs(1), sagas.outcome("7")).await.is_err());
-    assert!(matches!(sagas.outcome("none").await, Err(Error::NotFound)));
+    assert_matches!(sagas.outcome("none").await, Err(Error::NotFound));
     // Another replica runs the sagas.
     shop.runner();
     let ended = timeout(secs(2), callers.join_all()).await.unwrap();
@@ -127,7 +128,7 @@ async fn settling_a_held_saga_takes_no_other_saga() {
     }
     let seen = sagas.inspect("held").await.unwrap().revision();
     let settled = sagas.settle("held", seen, mainstay_saga::Settled::Done(State::new()));
-    assert!(matches!(settled.await, Err(Error::NotAllowed(_))));
+    assert_matches!(settled.await, Err(Error::NotAllowed(_)));
     let due = shop.log.claim("checkout", 1, secs(30), 9).await.unwrap();
-    assert!(matches!(&*due, [only] if only.id == "other" && only.claims == 1));
+    assert_matches!(&*due, [only] if only.id == "other" && only.claims == 1);
 }

@@ -1,5 +1,6 @@
 //! Crashes, shutdowns, duplicates and versions.
 
+use std::assert_matches;
 use std::collections::HashMap;
 use std::future::pending;
 use std::iter::repeat_n;
@@ -122,7 +123,7 @@ async fn same_id_starts_one_saga() {
     assert_eq!(order(&second, "7").await, "done");
     assert_eq!(shop.called(), "reserve charge ship mail");
     let other = first.start("7", vec!["other".into()]).await;
-    assert!(matches!(other, Err(Error::OtherInput)));
+    assert_matches!(other, Err(Error::OtherInput));
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,7 +163,7 @@ async fn saga_waits_for_a_runner_of_its_version() {
     new.check().await.unwrap();
     sleep(secs(400)).await;
     assert_eq!(shop.called(), "reserve charge");
-    assert!(matches!(new.check().await, Err(Error::Overdue(_))));
+    assert_matches!(new.check().await, Err(Error::Overdue(_)));
     shop.runner();
     assert_eq!(order(&new, "7").await, "done");
     new.check().await.unwrap();
@@ -177,5 +178,5 @@ async fn ended_sagas_are_removed_after_their_retention() {
     }
     assert!(sagas.outcome("2099").await.is_ok());
     sleep(secs(71)).await;
-    assert!(matches!(sagas.outcome("2099").await, Err(Error::NotFound)));
+    assert_matches!(sagas.outcome("2099").await, Err(Error::NotFound));
 }

@@ -1,5 +1,6 @@
 //! The stored form, and the log in memory.
 
+use std::assert_matches;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -120,7 +121,7 @@ async fn each_undo_gets_the_state_that_its_step_returned() {
     let config = SagaConfig::default().give_up(Duration::ZERO);
     let sagas = Runner::new(saga, MemoryLog::new(), config).unwrap();
     let ended = sagas.start("7", 1001).await.unwrap().outcome().await;
-    assert!(matches!(ended, Ok(Ended::Undone(_))));
+    assert_matches!(ended, Ok(Ended::Undone(_)));
     let expected = [("d", 970), ("c", 970), ("b", 1000), ("a", 1000)];
     assert_eq!(*seen.lock().unwrap(), expected);
 }

@@ -1,5 +1,6 @@
 //! The status page, metrics and events.
 
+use std::assert_matches;
 use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, Mutex};
 
@@ -90,7 +91,7 @@ async fn check_fails_after_giving_up_until_the_step_succeeds() {
     sleep(secs(300)).await;
     sagas.check().await.unwrap();
     order(&sagas, "8").await;
-    assert!(matches!(sagas.check().await, Err(Error::GivenUp { .. })));
+    assert_matches!(sagas.check().await, Err(Error::GivenUp { .. }));
     order(&sagas, "9").await;
     sagas.check().await.unwrap();
 }
@@ -168,7 +169,7 @@ async fn stuck_saga_giving_up_and_full_log_warn_once() {
     tracing::callsite::rebuild_interest_cache();
     sagas.start("last", ()).await.unwrap();
     for _ in 0..3 {
-        assert!(matches!(sagas.start("more", ()).await, Err(Error::Log(_))));
+        assert_matches!(sagas.start("more", ()).await, Err(Error::Log(_)));
     }
     let saga = Saga::new("full.undone", 1).step("pay", fail, async |_, ()| Ok(()));
     let sagas = Runner::new(saga, log, SagaConfig::default().give_up(secs(0))).unwrap();
@@ -254,5 +255,5 @@ async fn error_without_a_text_fails_the_check_too() {
     tokio::spawn(sagas.clone().run(std::future::pending()));
     sagas.start("7", ()).await.unwrap();
     sleep(secs(30)).await;
-    assert!(matches!(sagas.check().await, Err(Error::Failing { .. })));
+    assert_matches!(sagas.check().await, Err(Error::Failing { .. }));
 }

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
@@ -27,10 +28,7 @@ fn poll(entry: &mut PendingEntry) -> Poll<Result<Permit, GateError>> {
 fn new_term_waits_for_older_permits_and_blocks_new_ones() {
     let gate = FencingGate::in_memory(None);
     let old = enter(&gate, 1);
-    assert!(matches!(
-        enter_without_overlap(&gate, 2),
-        Err(GateError::Unrecorded)
-    ));
+    assert_matches!(enter_without_overlap(&gate, 2), Err(GateError::Unrecorded));
     assert_eq!(
         gate.snapshot().high(),
         Some(token(1)),
@@ -41,7 +39,7 @@ fn new_term_waits_for_older_permits_and_blocks_new_ones() {
         assert!(poll(&mut entry).is_pending());
     }
     assert_eq!(gate.snapshot().waiting(), 1);
-    assert!(matches!(gate.try_enter(token(1)), Err(GateError::Stale(_))));
+    assert_matches!(gate.try_enter(token(1)), Err(GateError::Stale(_)));
     drop(old);
     let Poll::Ready(Ok(first)) = poll(&mut entry) else {
         panic!("no older permit is held");
@@ -62,7 +60,7 @@ fn new_term_enters_at_once_if_overlap_is_allowed() {
     let new = gate.try_enter_with(token(2), Overlap::Allowed);
     assert_eq!(new.unwrap().token(), token(2));
     let mut entry = gate.pending_entry(token(3), Overlap::Allowed);
-    assert!(matches!(poll(&mut entry), Poll::Ready(Ok(_))));
+    assert_matches!(poll(&mut entry), Poll::Ready(Ok(_)));
 }
 
 #[test]
@@ -74,10 +72,7 @@ fn waiting_entry_is_rejected_when_later_term_begins() {
     let mut later = gate.pending_entry(token(3), Overlap::Forbidden);
     assert!(poll(&mut later).is_pending());
     let rejected = poll(&mut entry);
-    assert!(
-        matches!(rejected, Poll::Ready(Err(error)) if error.high() == Some(token(3))),
-        "rejected although older permits are held"
-    );
+    assert_matches!(rejected, Poll::Ready(Err(error)) if error.high() == Some(token(3)), "rejected although older permits are held");
     let rejected = enter_without_overlap(&gate, 2);
     assert!(rejected.is_err_and(|error| error.high() == Some(token(3))));
 }
@@ -101,10 +96,7 @@ fn dropped_entry_leaves_no_waiter() {
 #[tokio::test]
 async fn entry_without_overlap_waits_until_its_term_is_stored() {
     let gate = FencingGate::durable(EphemeralTokenStore::new("ledger"));
-    assert!(matches!(
-        enter_without_overlap(&gate, 1),
-        Err(GateError::Unrecorded)
-    ));
+    assert_matches!(enter_without_overlap(&gate, 1), Err(GateError::Unrecorded));
     let mut entry = gate.pending_entry(token(1), Overlap::Forbidden);
     let permit = entry.as_mut().await.unwrap();
     assert_eq!(gate.snapshot().recorded(), Some(token(1)));
@@ -126,7 +118,7 @@ fn seal_waits_for_permit_clones_made_during_it() {
         assert!(seal.as_mut().now_or_never().is_none());
         drop(held);
     }
-    assert!(matches!(seal.as_mut().now_or_never(), Some(Ok(()))));
+    assert_matches!(seal.as_mut().now_or_never(), Some(Ok(())));
     assert_eq!(gate.snapshot().in_flight(), 0);
 }
 

@@ -1,6 +1,7 @@
 //! The gate under every interleaving of a few threads. loom does not model tokio's `Notify`:
 //! registering and notifying are one step each.
 
+use std::assert_matches;
 use std::sync::Mutex;
 use std::task::{Context, Poll, Wake};
 
@@ -77,7 +78,7 @@ fn loom_seal_waits_for_older_permits_and_is_woken() {
         entering.join().unwrap();
         if sealed.is_pending() {
             assert!(flag.is_set(), "the seal was not woken");
-            assert!(matches!(poll(&flag, seal.as_mut()), Poll::Ready(Ok(()))));
+            assert_matches!(poll(&flag, seal.as_mut()), Poll::Ready(Ok(())));
         }
         assert_eq!(
             (gate.snapshot().in_flight(), gate.snapshot().waiting()),
@@ -102,7 +103,7 @@ fn loom_seal_is_woken_and_rejected_when_later_term_begins() {
         if first.is_pending() {
             assert!(flag.is_set(), "the seal was not woken");
             let second = poll(&flag, seal.as_mut());
-            assert!(matches!(second, Poll::Ready(Err(GateError::Stale(_)))));
+            assert_matches!(second, Poll::Ready(Err(GateError::Stale(_))));
         }
         drop(permit);
     });
@@ -160,7 +161,7 @@ fn loom_entry_waits_for_permit_clones_and_is_woken() {
         if first.is_pending() {
             assert!(flag.is_set(), "the waiting entry was not woken");
             let second = poll(&flag, entry.as_mut());
-            assert!(matches!(second, Poll::Ready(Ok(_))));
+            assert_matches!(second, Poll::Ready(Ok(_)));
         }
         drop((first, entry));
         let snapshot = gate.snapshot();

@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::pin::pin;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -120,8 +121,9 @@ fn seal_rejects_older_tokens_and_waits_for_older_permits() {
         assert!(poll_once(seal.as_mut()).is_pending());
         drop(permit);
     }
-    assert!(
-        matches!(poll_once(seal.as_mut()), Poll::Ready(Ok(()))),
+    assert_matches!(
+        poll_once(seal.as_mut()),
+        Poll::Ready(Ok(())),
         "permits of the new term do not block its seal"
     );
     assert!(gate.seal(token(3)).now_or_never().unwrap().is_ok(), "again");
@@ -180,10 +182,7 @@ fn dropped_seal_keeps_floor_and_leaves_no_waiter() {
 #[tokio::test]
 async fn f2_f4_callers_wait_for_one_write_of_their_term() {
     let (gate, outcomes, writes) = scripted_gate();
-    assert!(matches!(
-        gate.try_enter(token(4)),
-        Err(GateError::Unrecorded)
-    ));
+    assert_matches!(gate.try_enter(token(4)), Err(GateError::Unrecorded));
     assert_eq!(gate.snapshot().high(), None, "the floor must not change");
     let enters: Vec<_> = (0..100)
         .map(|_| {
@@ -198,10 +197,7 @@ async fn f2_f4_callers_wait_for_one_write_of_their_term() {
         (gate.snapshot().recorded(), gate.snapshot().in_flight()),
         (None, 0)
     );
-    assert!(matches!(
-        gate.try_enter(token(4)),
-        Err(GateError::Unrecorded)
-    ));
+    assert_matches!(gate.try_enter(token(4)), Err(GateError::Unrecorded));
     assert!(
         is_stale(gate.try_enter(token(3)), 4),
         "the floor is already raised in memory"
@@ -253,10 +249,10 @@ async fn failed_write_reaches_all_waiters_and_can_be_retried() {
         }
         outcomes.send(outcome).unwrap();
         for enter in enters {
-            assert!(matches!(
+            assert_matches!(
                 enter.await.unwrap(),
                 Err(GateError::Store(StoreError::Failed))
-            ));
+            );
         }
     }
     assert_eq!(writes.load(Ordering::SeqCst), 2, "one write for each order");
@@ -294,7 +290,7 @@ fn runtime_shutdown_before_write_fails_waiter() {
         let _inside = handle.enter();
         futures::executor::block_on(gate.enter(token(1)))
     };
-    assert!(matches!(result, Err(GateError::Store(StoreError::Failed))));
+    assert_matches!(result, Err(GateError::Store(StoreError::Failed)));
     outcomes.send(WriteOutcome::Succeed).unwrap();
     let permit = futures::executor::block_on(gate.enter(token(1)));
     assert_eq!(
@@ -316,10 +312,7 @@ fn durable_gate_restores_floor_from_store() {
         gate.try_enter(token(6)).is_ok(),
         "the term is already recorded"
     );
-    assert!(matches!(
-        gate.try_enter(token(7)),
-        Err(GateError::Unrecorded)
-    ));
+    assert_matches!(gate.try_enter(token(7)), Err(GateError::Unrecorded));
 }
 
 #[test]
@@ -348,7 +341,7 @@ fn f5_waker_may_use_gate_and_panic() {
         );
     }
     drop(permit);
-    assert!(matches!(poll_once(seal.as_mut()), Poll::Ready(Ok(()))));
+    assert_matches!(poll_once(seal.as_mut()), Poll::Ready(Ok(())));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests of timers, retries and backoff.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -139,7 +141,7 @@ fn attempt_after_a_release_exceeds_all_seen_ballots_and_tokens() {
     assert_eq!((accept.ballot.counter, accept.token), (8, token(5)));
     let _ = proposer.handle(accepted(accept.ballot, 0), at(20));
     let step = proposer.handle(accepted(accept.ballot, 2), at(20));
-    assert!(matches!(step.event, Some(Event::Elected(grant)) if grant.ends == at(1010)));
+    assert_matches!(step.event, Some(Event::Elected(grant)) if grant.ends == at(1010));
     // While the lease is held, `seize` renews it with the same token.
     let renewal = ballot_of(proposer.seize(at(30), 0));
     assert_eq!(deliver_promises(&mut proposer, renewal, None, 0, at(30)), 5);

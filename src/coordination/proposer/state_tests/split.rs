@@ -1,5 +1,7 @@
 //! I7: elections with split votes.
 
+use std::assert_matches;
+
 use super::*;
 
 fn sends_release(step: Step, ballot: Ballot) -> bool {
@@ -48,7 +50,7 @@ fn i7_rejection_by_a_non_member_is_ignored() {
     deliver_promises(&mut proposer, ballot, None, 0, at(1));
     let _ = proposer.handle(nack(ballot, 77, 9, 0), at(2));
     let step = proposer.tick(at(100), NO_JITTER);
-    assert!(matches!(step.send, Some(Message::Accept(_))), "{step:?}");
+    assert_matches!(step.send, Some(Message::Accept(_)), "{step:?}");
 }
 
 #[test]
@@ -59,7 +61,7 @@ fn i7_majority_before_the_resend_still_elects() {
     let _ = proposer.handle(nack(ballot, 1, 9, 0), at(2));
     let _ = proposer.handle(accepted(ballot, 0), at(2));
     let step = proposer.handle(accepted(ballot, 2), at(99));
-    assert!(matches!(step.event, Some(Event::Elected(_))), "{step:?}");
+    assert_matches!(step.event, Some(Event::Elected(_)), "{step:?}");
 }
 
 /// The other candidate has given up, but one acceptor keeps its token. A new attempt with a higher
@@ -86,11 +88,11 @@ fn i7_temporary_rejection_is_retried() {
     deliver_promises(&mut proposer, ballot, None, 0, at(1));
     let _ = proposer.handle(nack(ballot, 1, 0, 0), at(2));
     let step = proposer.tick(at(100), NO_JITTER);
-    assert!(matches!(step.send, Some(Message::Accept(_))), "{step:?}");
+    assert_matches!(step.send, Some(Message::Accept(_)), "{step:?}");
     let step = proposer.handle(accepted(ballot, 1), at(101));
     assert_eq!(step, Step::NONE);
     let step = proposer.handle(accepted(ballot, 0), at(101));
-    assert!(matches!(step.event, Some(Event::Elected(_))), "{step:?}");
+    assert_matches!(step.event, Some(Event::Elected(_)), "{step:?}");
 }
 
 /// A leader that is outranked continues to send, because its lease keeps the other candidate out.

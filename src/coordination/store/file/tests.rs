@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -98,16 +99,11 @@ fn lower_token_and_other_owner_are_rejected() {
             ..term(7)
         },
     ] {
-        assert!(
-            matches!(store.record(late), Err(StoreError::Behind { high }) if high == term(7).token)
-        );
+        assert_matches!(store.record(late), Err(StoreError::Behind { high }) if high == term(7).token);
     }
     drop(store);
     let store = open(&folder).unwrap();
-    assert!(matches!(
-        store.record(term(6)),
-        Err(StoreError::Behind { .. })
-    ));
+    assert_matches!(store.record(term(6)), Err(StoreError::Behind { .. }));
     store.record(term(u64::MAX)).unwrap();
     assert_eq!(store.load(), Some(term(u64::MAX)));
 }
@@ -115,35 +111,35 @@ fn lower_token_and_other_owner_are_rejected() {
 #[test]
 fn open_needs_an_existing_file_and_create_a_missing_one() {
     let folder = Folder::new();
-    assert!(matches!(open(&folder), Err(StoreError::Missing)));
+    assert_matches!(open(&folder), Err(StoreError::Missing));
     create(&folder).unwrap().record(term(3)).unwrap();
-    assert!(matches!(create(&folder), Err(StoreError::Exists)));
+    assert_matches!(create(&folder), Err(StoreError::Exists));
     assert_eq!(open(&folder).unwrap().load(), Some(term(3)));
     fs::remove_file(folder.store()).unwrap();
-    assert!(matches!(open(&folder), Err(StoreError::Missing)));
-    assert!(matches!(
+    assert_matches!(open(&folder), Err(StoreError::Missing));
+    assert_matches!(
         FileTokenStore::create(folder.store(), ""),
         Err(StoreError::Name)
-    ));
+    );
     assert!(!folder.store().exists());
     let nowhere = folder.0.join("none/tokens");
-    assert!(matches!(
+    assert_matches!(
         FileTokenStore::create(nowhere, "ledger"),
         Err(StoreError::Io(_))
-    ));
+    );
 }
 
 #[test]
 fn second_open_of_a_store_is_rejected() {
     let folder = Folder::new();
     let store = create(&folder).unwrap();
-    assert!(matches!(open(&folder), Err(StoreError::Locked)));
-    assert!(matches!(create(&folder), Err(StoreError::Locked)));
+    assert_matches!(open(&folder), Err(StoreError::Locked));
+    assert_matches!(create(&folder), Err(StoreError::Locked));
     // The full file is replaced, and the lock stays.
     for number in 1..=64 {
         store.record(term(number)).unwrap();
     }
-    assert!(matches!(open(&folder), Err(StoreError::Locked)));
+    assert_matches!(open(&folder), Err(StoreError::Locked));
     drop(store);
     assert!(open(&folder).is_ok());
 }
@@ -153,7 +149,7 @@ fn foreign_and_damaged_files_are_rejected_and_unchanged() {
     let folder = Folder::new();
     create(&folder).unwrap().record(term(3)).unwrap();
     let other = FileTokenStore::open(folder.store(), "stock");
-    assert!(matches!(other, Err(StoreError::Foreign)));
+    assert_matches!(other, Err(StoreError::Foreign));
     let whole = fs::read(folder.store()).unwrap();
     let is_rejected = |bytes: &[u8], is_expected: fn(&StoreError) -> bool| {
         fs::write(folder.store(), bytes).unwrap();
@@ -198,9 +194,9 @@ fn failed_store_rejects_records_until_reopened() {
     // The file is full, and the folder for its replacement is missing.
     let elsewhere = folder.0.with_extension("moved");
     fs::rename(&folder.0, &elsewhere).unwrap();
-    assert!(matches!(store.record(term(64)), Err(StoreError::Io(_))));
+    assert_matches!(store.record(term(64)), Err(StoreError::Io(_)));
     fs::rename(&elsewhere, &folder.0).unwrap();
-    assert!(matches!(store.record(term(65)), Err(StoreError::Failed)));
+    assert_matches!(store.record(term(65)), Err(StoreError::Failed));
     assert!(
         store.record(term(63)).is_ok(),
         "the stored record is accepted again"
@@ -221,7 +217,7 @@ fn concurrent_records_keep_the_highest_token() {
         std::thread::spawn(move || {
             for number in 1..=20 {
                 let result = store.record(term(number * 4 - writer));
-                assert!(matches!(result, Ok(()) | Err(StoreError::Behind { .. })));
+                assert_matches!(result, Ok(()) | Err(StoreError::Behind { .. }));
             }
         })
     });
@@ -242,7 +238,7 @@ fn symbolic_link_is_followed_and_kept() {
     create(&folder).unwrap().record(term(3)).unwrap();
     let store = open(&folder).unwrap();
     let second = FileTokenStore::open(&target, "ledger");
-    assert!(matches!(second, Err(StoreError::Locked)));
+    assert_matches!(second, Err(StoreError::Locked));
     // The full file is replaced at the target of the link.
     for number in 4..=70 {
         store.record(term(number)).unwrap();
@@ -252,15 +248,15 @@ fn symbolic_link_is_followed_and_kept() {
     assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 1, "no other file");
     let last = FileTokenStore::open(&target, "ledger").unwrap().load();
     assert_eq!(last, Some(term(70)));
-    assert!(matches!(create(&folder), Err(StoreError::Exists)));
+    assert_matches!(create(&folder), Err(StoreError::Exists));
 }
 
 #[test]
 fn loop_of_symbolic_links_is_an_error() {
     let folder = Folder::new();
     std::os::unix::fs::symlink("tokens", folder.store()).unwrap();
-    assert!(matches!(open(&folder), Err(StoreError::Io(_))));
-    assert!(matches!(create(&folder), Err(StoreError::Io(_))));
+    assert_matches!(open(&folder), Err(StoreError::Io(_)));
+    assert_matches!(create(&folder), Err(StoreError::Io(_)));
 }
 
 #[test]

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use super::*;
 use crate::test_util::{rounds, short_or};
 
@@ -65,10 +67,7 @@ fn name_has_1_to_32_bytes_and_must_match_exactly() {
     }
     let bytes = new_file_bytes("ledger", None).unwrap();
     for other in ["ledge", "ledgers", "", "Ledger"] {
-        assert!(
-            matches!(read(other, &bytes), Err(StoreError::Foreign)),
-            "{other}"
-        );
+        assert_matches!(read(other, &bytes), Err(StoreError::Foreign), "{other}");
     }
 }
 
@@ -77,16 +76,14 @@ fn j1_truncated_file_is_an_error() {
     let (bytes, _) = file_with_terms(3);
     for length in 0..LENGTH {
         let error = read("ledger", &bytes[..length]).unwrap_err();
-        assert!(
-            matches!(error, StoreError::Corrupt(_) | StoreError::Foreign),
+        assert_matches!(
+            error,
+            StoreError::Corrupt(_) | StoreError::Foreign,
             "{length}"
         );
     }
     let longer = [&bytes[..], &[0]].concat();
-    assert!(matches!(
-        read("ledger", &longer),
-        Err(StoreError::Corrupt(_))
-    ));
+    assert_matches!(read("ledger", &longer), Err(StoreError::Corrupt(_)));
 }
 
 #[test]
@@ -167,22 +164,21 @@ fn j3_j4_damage_not_caused_by_a_crash_is_an_error() {
         (&[1, 2], 0),
     ] {
         let error = read_with_damage(damaged_slots, filler).unwrap_err();
-        assert!(
-            matches!(error, StoreError::Corrupt(_)),
-            "{damaged_slots:?} {filler}"
-        );
+        assert_matches!(error, StoreError::Corrupt(_), "{damaged_slots:?} {filler}");
     }
     let (mut bytes, last) = file_with_terms(3);
     write(&mut bytes, 4, last);
-    assert!(
-        matches!(read("ledger", &bytes), Err(StoreError::Corrupt(_))),
+    assert_matches!(
+        read("ledger", &bytes),
+        Err(StoreError::Corrupt(_)),
         "the tokens do not increase"
     );
     let (mut bytes, _) = file_with_terms(3);
     let [first, _] = offsets(3).unwrap();
     bytes[first..first + SLOT_LENGTH].copy_from_slice(&slot(3, term(1000, None)));
-    assert!(
-        matches!(read("ledger", &bytes), Err(StoreError::Corrupt(_))),
+    assert_matches!(
+        read("ledger", &bytes),
+        Err(StoreError::Corrupt(_)),
         "the copies differ"
     );
     let (mut bytes, _) = file_with_terms(3);
@@ -200,9 +196,9 @@ fn j3_j4_damage_not_caused_by_a_crash_is_an_error() {
 #[test]
 fn unknown_file_is_foreign_and_empty_file_is_damaged() {
     for bytes in [&b"{}"[..], &[7; LENGTH], &[0; LENGTH], &[7; LENGTH + 1]] {
-        assert!(matches!(read("ledger", bytes), Err(StoreError::Foreign)));
+        assert_matches!(read("ledger", bytes), Err(StoreError::Foreign));
     }
-    assert!(matches!(read("ledger", &[]), Err(StoreError::Corrupt(_))));
+    assert_matches!(read("ledger", &[]), Err(StoreError::Corrupt(_)));
 }
 
 /// Files of the first release must stay readable.

@@ -1,5 +1,6 @@
 //! The contract of a store, with both drivers.
 
+use std::assert_matches;
 use std::error::Error as _;
 
 use bytes::Bytes;
@@ -90,12 +91,12 @@ async fn lost_replica_fails_instead_of_looking_empty() {
     let found = "SELECT FROM pg_tables WHERE tablename LIKE 'register%'";
     assert!(admin.query(found, &[]).await.unwrap().is_empty());
     let opened = RegisterStore::open(&database, ONE).await;
-    assert!(matches!(opened, Err(Error::RegisterReplicaMissing)));
+    assert_matches!(opened, Err(Error::RegisterReplicaMissing));
 
     let flags = register(&[RegisterStore::create(&database, ONE).await.unwrap()]);
     flags.write("a", "1").await.unwrap();
     let again = RegisterStore::create(&database, ONE).await;
-    assert!(matches!(again, Err(Error::RegisterReplicaExists)));
+    assert_matches!(again, Err(Error::RegisterReplicaExists));
 
     for loss in [
         "TRUNCATE mainstay.register_entries",
@@ -107,7 +108,7 @@ async fn lost_replica_fails_instead_of_looking_empty() {
     RegisterStore::create(&database, ONE).await.unwrap();
     let error = flags.read("a").await.unwrap_err();
     let cause = error.source().unwrap().source().unwrap().downcast_ref();
-    assert!(matches!(cause, Some(Error::RegisterReplicaMissing)));
+    assert_matches!(cause, Some(Error::RegisterReplicaMissing));
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Both drivers in handlers of axum, behind poolers in transaction mode.
 
+use std::assert_matches;
 use std::net::{SocketAddr, TcpListener};
 
 use axum::Router;
@@ -76,7 +77,7 @@ pub(super) async fn sqlx_survives_faults(primary: &Node, replica: &Node) {
     let begun = db.write(&mut seen, async |connection| {
         connection.execute("BEGIN").await
     });
-    assert!(matches!(begun.await, Err(Error::OpenTransaction)));
+    assert_matches!(begun.await, Err(Error::OpenTransaction));
 
     let mut seen = Position::default();
     let slow = "SELECT pg_sleep(30 * pg_is_in_recovery()::int)";

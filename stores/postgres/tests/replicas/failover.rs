@@ -1,5 +1,7 @@
 //! Pools that lead to the wrong server, and roles without rights.
 
+use std::assert_matches;
+
 use mainstay_postgres::Error;
 use mainstay_postgres::replicas::{Position, Replicas};
 use mainstay_store_tests::Proxy;
@@ -20,9 +22,9 @@ async fn pool_leaves_a_standby_and_a_former_primary() {
     let db = Replicas::new(pool(config(name.address()), 8), pools, waiting(LONG)).unwrap();
     let mut seen = Position::PRIMARY;
     let written = execute(&db, &mut seen, &insert(1)).await;
-    assert!(matches!(written, Err(Error::NotPrimary)), "{written:?}");
+    assert_matches!(written, Err(Error::NotPrimary));
     let rejected = try_read(&db, &mut seen).await;
-    assert!(matches!(rejected, Err(Error::NotPrimary)), "{rejected:?}");
+    assert_matches!(rejected, Err(Error::NotPrimary));
     name.redirect(old.address());
     let before = write(&db, 1).await;
     new.catches_up(&old).await;
@@ -31,9 +33,9 @@ async fn pool_leaves_a_standby_and_a_former_primary() {
     new.promote().await;
     let mut seen = write(&replicas(&new, &[], SHORT), 2).await;
     let rejected = try_read(&db, &mut seen).await;
-    assert!(matches!(rejected, Err(Error::NotPrimary)), "{rejected:?}");
+    assert_matches!(rejected, Err(Error::NotPrimary));
     let written = execute(&db, &mut seen, &insert(3)).await;
-    assert!(matches!(written, Err(Error::NotPrimary)), "{written:?}");
+    assert_matches!(written, Err(Error::NotPrimary));
     assert_eq!(old.value::<i32>("SELECT max(n) FROM notes").await, 1);
 
     // The pool has a connection to the old primary when the name moves.

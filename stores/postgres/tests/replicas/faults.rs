@@ -1,5 +1,6 @@
 //! Replicas that fail, calls that end early, and forged positions.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -169,16 +170,13 @@ async fn lost_reply_sends_the_next_read_to_the_primary(primary: &Node, replica: 
 async fn open_transaction_is_an_error(primary: &Node, replica: &Node) {
     let (db, mut seen) = (replicas(primary, &[replica], LONG), Position::default());
     let written = execute(&db, &mut seen, &format!("BEGIN; {}", insert(6))).await;
-    assert!(
-        matches!(written, Err(Error::OpenTransaction)),
-        "{written:?}"
-    );
+    assert_matches!(written, Err(Error::OpenTransaction));
     assert_eq!(read(&db, seen).await, Primary(5));
     let mut seen = Position::default();
     let begun = db.read(&mut seen, async |client| {
         client.batch_execute("BEGIN").await
     });
-    assert!(matches!(begun.await, Err(Error::OpenTransaction)));
+    assert_matches!(begun.await, Err(Error::OpenTransaction));
 }
 
 async fn cancelled_read_leaves_no_snapshot(primary: &Node, replica: &Node) {
@@ -207,7 +205,7 @@ async fn cancelled_read_leaves_no_snapshot(primary: &Node, replica: &Node) {
     let db = Replicas::new(primary.pool(), [replica.pool()], config).unwrap();
     let never_ends = async |_: &mut _| std::future::pending::<Result<(), Error>>().await;
     let ended = db.read(&mut seen, never_ends).await;
-    assert!(matches!(ended, Err(Error::TimedOut(SHORT))), "{ended:?}");
+    assert_matches!(ended, Err(Error::TimedOut(SHORT)));
 }
 
 async fn interrupted_read_runs_on_the_primary(primary: &Node, replica: &Node) {

@@ -1,5 +1,6 @@
 //! Replicas that are stuck, foreign or busy.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -52,7 +53,7 @@ async fn stuck_replica_serves_no_visitor(primary: &Node, replica: &Node) {
     .await;
     let mut metrics = recorder.snapshotter().snapshot().into_vec().into_iter();
     let lag = metrics.find(|(key, ..)| key.key().name() == "mainstay_postgres_replica_lag_seconds");
-    assert!(matches!(lag, Some((.., DebugValue::Gauge(lag))) if lag.0 > 0.0));
+    assert_matches!(lag, Some((.., DebugValue::Gauge(lag))) if lag.0 > 0.0);
     replica.resume_replay().await;
     eventually(async || read(&db, visitor).await == Replica(1)).await;
 }
@@ -67,7 +68,7 @@ async fn set_lag_holds_without_the_primary(primary: &Node, replica: &Node) {
     let held = single.get().await.unwrap();
     sleep(MAX_LAG * 2).await;
     let unknown = visit().await;
-    assert!(matches!(unknown, Err(Error::TimedOut(_))), "{unknown:?}");
+    assert_matches!(unknown, Err(Error::TimedOut(_)));
     drop(held);
     eventually(async || matches!(visit().await, Ok(Replica(1)))).await;
 }

@@ -1,5 +1,6 @@
 //! Statements whose call was cancelled.
 
+use std::assert_matches;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ pub(super) async fn cancelled_statements_end(primary: &Node, replica: &Node) {
     // On a slow machine, the time may run out before the closure starts.
     while seen != seen.merge(Position::PRIMARY) {
         let ended = db.write(&mut seen, slow).await;
-        assert!(matches!(ended, Err(Error::TimedOut(_))), "{ended:?}");
+        assert_matches!(ended, Err(Error::TimedOut(_)));
     }
     sleepers(primary, 0).await;
 

@@ -1,5 +1,7 @@
 //! The log with each driver, its migration, and sagas in the user's transaction.
 
+use std::assert_matches;
+
 use futures::future::try_join_all;
 use mainstay_postgres::saga::PostgresLog;
 use mainstay_postgres::{Database, Driver, Error, Tables};
@@ -47,7 +49,7 @@ async fn saga_tables_are_optional_and_sample_rows_are_read() {
     let database = Database::new(deadpool_postgres::Pool::builder(manager).build().unwrap());
     database.migrate().await.unwrap();
     let migrated = database.migrate_sagas().await;
-    assert!(matches!(migrated, Err(Error::NotMigrated(_))));
+    assert_matches!(migrated, Err(Error::NotMigrated(_)));
 
     let script = Tables::default().saga_script();
     let grant = "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA mainstay TO service";
@@ -59,10 +61,10 @@ async fn saga_tables_are_optional_and_sample_rows_are_read() {
     let started = sagas.start("running", 7).await.unwrap();
     assert_eq!(started.outcome().await.unwrap(), Ended::Done(8));
     let ended = sagas.outcome("unreadable").await.unwrap();
-    assert!(matches!(ended, Ended::Stuck(_)), "{ended:?}");
+    assert_matches!(ended, Ended::Stuck(_));
     assert!(sagas.retry("stuck").await.unwrap());
     let ended = sagas.outcome("stuck").await.unwrap();
-    assert!(matches!(ended, Ended::Undone(cause) if cause.reason() == "no funds"));
+    assert_matches!(ended, Ended::Undone(cause) if cause.reason() == "no funds");
 }
 
 #[tokio::test]
@@ -94,10 +96,7 @@ async fn tables_of_the_first_release_work_and_are_migrated() {
 
     let sagas = spawn(empty(), &log, config());
     assert_eq!(sagas.outcome("running").await.unwrap(), Ended::Done(8));
-    assert!(matches!(
-        sagas.outcome("unreadable").await,
-        Ok(Ended::Stuck(_))
-    ));
+    assert_matches!(sagas.outcome("unreadable").await, Ok(Ended::Stuck(_)));
     let stuck = sagas.list(Status::Stuck, None, 9).await.unwrap();
     assert_eq!(stuck.len(), 2);
     // Of several operators who act at once, one succeeds.
@@ -145,7 +144,7 @@ async fn staged_saga_starts_once_and_only_after_a_commit() {
     transaction.batch_execute(insert).await.unwrap();
     let nested = transaction.transaction().await.unwrap();
     let staged = log.stage(&nested, saga(LEVELS[0], 8)).await;
-    assert!(matches!(staged, Err(Error::OtherInput)), "{staged:?}");
+    assert_matches!(staged, Err(Error::OtherInput));
     nested.rollback().await.ok();
     transaction.commit().await.ok();
     assert_eq!(count(&client, "effects").await, 0);

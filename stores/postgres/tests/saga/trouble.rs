@@ -1,5 +1,6 @@
 //! Lost replies, a locked table and a stalled standby.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
@@ -39,7 +40,7 @@ async fn lost_replies_neither_lose_nor_double_an_effect() {
     for order in 0..orders {
         let start = async |sagas: &super::Sagas| {
             while let Err(error) = sagas.start(order.to_string(), order).await {
-                assert!(matches!(error, Error::Log(_)), "{error}");
+                assert_matches!(error, Error::Log(_), "{error}");
             }
         };
         join_all(runners.iter().map(start)).await;

@@ -1,5 +1,6 @@
 //! A request for a lock replaces a connection that was closed while it was idle.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -49,10 +50,7 @@ async fn acquire_succeeds_right_after_the_connection_ends() {
         leader.acquire(None).await.unwrap();
         close().await;
         let found = other.acquire(None).await;
-        assert!(
-            matches!(found, Err(AcquireError::Taken { .. })),
-            "{found:?}"
-        );
+        assert_matches!(found, Err(AcquireError::Taken { .. }));
         leader.release().await;
         close().await;
         other.acquire(None).await.unwrap();

@@ -1,5 +1,7 @@
 //! A service with only `sqlx`, and calls in a transaction of any driver.
 
+use std::assert_matches;
+
 use mainstay::coordination::{FencingToken, LeaseStore as _};
 use mainstay::idempotency::{Store as _, Stored, Tombstone};
 use mainstay_postgres::outbox::{Delivery, Message, Outbox, Relay, RelayConfig};
@@ -77,14 +79,11 @@ async fn transactions_of_other_drivers_finish_fence_and_stage() {
     let finished = store
         .finish_in_sqlx_0_9(&mut transaction, &first, record("2"))
         .await;
-    assert!(
-        matches!(finished, Err(Error::AlreadyFinished)),
-        "{finished:?}"
-    );
+    assert_matches!(finished, Err(Error::AlreadyFinished));
     transaction.rollback().await.unwrap();
     let mut transaction = pool.begin().await.unwrap();
     let checked = fence.check_sqlx_0_9(&mut transaction, stale).await;
-    assert!(matches!(checked, Err(Error::Stale)), "{checked:?}");
+    assert_matches!(checked, Err(Error::Stale));
     transaction.rollback().await.unwrap();
 
     for result in [

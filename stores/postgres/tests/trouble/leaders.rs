@@ -1,5 +1,6 @@
 //! A dead leader's transactions and a busy pool do not keep a leader out.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use mainstay::coordination::{AcquireError, LeaseStore as _};
@@ -57,7 +58,7 @@ async fn statements_of_a_dead_or_hanging_leader_are_ended() {
     let mut client = postgres.pool().get().await.unwrap();
     let transaction = client.transaction().await.unwrap();
     let checked = leader.fence().check(&transaction, token).await;
-    assert!(matches!(checked, Err(Error::Stale)), "{checked:?}");
+    assert_matches!(checked, Err(Error::Stale));
 }
 
 #[tokio::test]

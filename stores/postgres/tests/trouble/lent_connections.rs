@@ -1,5 +1,6 @@
 //! Both drivers with a pool of one connection, and connections that are lent inside a transaction.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use mainstay::coordination::{FencingToken, LeaseStore as _};
@@ -77,7 +78,7 @@ async fn transactions_of_sqlx_finish_fence_and_stage() {
     staged.await.unwrap();
     let stale = FencingToken::from_number(u64::MAX).unwrap();
     let checked = fence.check_sqlx_0_9(&mut open, stale).await;
-    assert!(matches!(checked, Err(Error::Stale)), "{checked:?}");
+    assert_matches!(checked, Err(Error::Stale));
     open.commit().await.unwrap();
 
     let db = Replicas::new(pool, [], ReplicasConfig::default()).unwrap();
@@ -107,10 +108,7 @@ async fn connection_lent_inside_a_transaction_is_reported() {
     let db = Replicas::new(pool, [], ReplicasConfig::default()).unwrap();
     let (mut seen, nothing) = (Position::default(), async |_: &mut _| Ok::<_, Error>(()));
     let written = db.write(&mut seen, nothing).await;
-    assert!(
-        matches!(written, Err(Error::OpenTransaction)),
-        "{written:?}"
-    );
+    assert_matches!(written, Err(Error::OpenTransaction));
     assert_eq!(logs.warnings_with("which is rolled back").len(), 1);
     assert_eq!(count(&admin, "rows").await, 0);
     db.write(&mut seen, nothing).await.unwrap();
@@ -134,7 +132,7 @@ async fn unfinished_transaction_of_a_user_is_rolled_back() {
             let servers = Replicas::new(pool, [], ReplicasConfig::default()).unwrap();
             let nothing = async |_: &mut _| Ok::<_, Error>(());
             let written = servers.write(&mut Position::default(), nothing).await;
-            assert!(matches!(written, Err(Error::OpenTransaction)));
+            assert_matches!(written, Err(Error::OpenTransaction));
         } else if user == "migration" {
             database.migrate().await.unwrap();
         } else if user == "prepared keys" {

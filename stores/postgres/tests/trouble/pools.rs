@@ -1,5 +1,6 @@
 //! A pool recovers from slow connection attempts and dead connections. A timeout names its cause.
 
+use std::assert_matches;
 use std::error::Error as _;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -74,7 +75,7 @@ async fn claim_leaves_the_queue_if_it_could_not_end_in_time() {
     let response = app.oneshot(request.body(Body::empty()).unwrap()).await;
     let rejection: Rejection = response.unwrap().extensions_mut().remove().unwrap();
     let cause = rejection.source().unwrap().downcast_ref();
-    assert!(matches!(cause, Some(Error::TimedOut(_))), "{rejection:?}");
+    assert_matches!(cause, Some(Error::TimedOut(_)), "{rejection:?}");
 }
 
 /// Each wait for the pool is three times the `store_timeout`, for longer than the lease.

@@ -1,5 +1,6 @@
 //! A handler that ignores a timeout of `finish_in` commits nothing, with each driver.
 
+use std::assert_matches;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -92,7 +93,7 @@ impl Fixture {
         let (finished, ()) = tokio::join!(Box::pin(call), end_rival);
         time::resume();
         drop(clock_stop);
-        assert!(matches!(finished, Err(Error::TimedOut(_))), "{finished:?}");
+        assert_matches!(finished, Err(Error::TimedOut(_)));
     }
 }
 

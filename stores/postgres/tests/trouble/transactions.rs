@@ -1,5 +1,7 @@
 //! One transaction commits for a key, at each isolation level.
 
+use std::assert_matches;
+
 use mainstay::coordination::FencingToken;
 use mainstay::idempotency::{Claim, Claimed, Fenced, OnLeaseExpired, Store as _};
 use mainstay_postgres::{Error, Fence, PostgresStore};
@@ -44,10 +46,7 @@ async fn one_transaction_commits_for_a_key_at_each_level() {
         overlapping.commit().await.unwrap();
         let retry = charge(&mut one, level).await;
         let finished = store.finish_in(&retry, &claim, record("3")).await;
-        assert!(
-            matches!(finished, Err(Error::AlreadyFinished)),
-            "{finished:?}"
-        );
+        assert_matches!(finished, Err(Error::AlreadyFinished));
         retry.commit().await.unwrap();
         assert_eq!(store.stored(&claim).await.unwrap(), Some(record("1")));
     }

@@ -1,5 +1,6 @@
 //! Tables of the first release are brought up to date, and its processes keep working.
 
+use std::assert_matches;
 use std::time::{Duration, SystemTime};
 
 use deadpool_postgres::{Manager, Pool};
@@ -44,10 +45,7 @@ async fn process_of_the_first_release_works_beside_a_new_one() {
     let pool = service(&postgres);
     let database = Database::new(pool.clone());
     let migrated = database.migrate().await;
-    assert!(
-        matches!(migrated, Err(Error::NotMigrated(_))),
-        "{migrated:?}"
-    );
+    assert_matches!(migrated, Err(Error::NotMigrated(_)));
     // The role gets its rights on the new tables without a further grant.
     admin
         .batch_execute(&Tables::default().script())
@@ -82,7 +80,7 @@ async fn share_keys(old: &Client, database: &Database) {
     for is_cleanup in [false, true] {
         old.batch_execute(expire).await.unwrap();
         let found = store.claim(&super::duplicate(&claim)).await.unwrap();
-        assert!(matches!(found, Claimed::InFlight { .. }), "{found:?}");
+        assert_matches!(found, Claimed::InFlight { .. });
         if is_cleanup {
             send(old, old::KEY_CLEAN, &[(&1000_i64, Type::INT8)]).await;
         } else {
@@ -143,10 +141,7 @@ async fn share_a_lease(old: &Client, database: &Database) {
     assert_eq!(send(old, old::LEASE_TAKE, &take).await.len(), 1);
     let fence = [name.clone(), next.clone(), hour];
     let taken = lease.acquire(None).await;
-    assert!(
-        matches!(taken, Err(AcquireError::Taken { .. })),
-        "{taken:?}"
-    );
+    assert_matches!(taken, Err(AcquireError::Taken { .. }));
     send(old, old::LEASE_RENEW, &[name, next, holder, zero]).await;
     assert!(lease.acquire(None).await.unwrap().token.number() > 42);
     assert!(send(old, old::FENCE_CHECK, &fence).await.is_empty());
