@@ -48,8 +48,8 @@ async fn lease_works_if_one_of_three_links_fails() {
     }
 }
 
-/// The first acceptor has missed the lease, so it promises to a candidate. The third one then hangs,
-/// and the leader gets neither a majority of promises nor of rejections.
+/// The first acceptor has missed the lease, so it promises to a candidate. The third one then
+/// hangs, and the leader gets neither a majority of promises nor of rejections.
 #[tokio::test(start_paused = true)]
 async fn leader_renews_after_one_acceptor_promised_to_a_candidate() {
     let net = Net::new(3);
@@ -63,6 +63,8 @@ async fn leader_renews_after_one_acceptor_promised_to_a_candidate() {
     links[0].set(Behaviour::Works);
     links[2].set(Behaviour::Hangs);
     sleep(TTL / 3).await;
+    // The second acceptor rejects the stalled attempt, in time for one with a higher ballot.
+    leader.renew().await.unwrap_err();
     leader.renew().await.unwrap();
 }
 
