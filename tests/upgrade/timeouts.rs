@@ -3,11 +3,11 @@
 use std::future::pending;
 use std::io;
 
-use http::Request;
+use http::{Request, Response};
 use hyper_util::rt::TokioIo;
 use mainstay::bulkhead::BulkheadLayer;
 use mainstay::grpc::{self, StallLayer};
-use mainstay::http::RequestContext;
+use mainstay::http::{RequestContext, UntilBodyEnd};
 use mainstay::timeout::{Fixed, TimeoutLayer};
 use test_support::{Metrics, SECOND};
 use tokio::io::DuplexStream;
@@ -33,6 +33,24 @@ async fn bulkheads_gauge_shows_the_pending_calls() {
         sleep(SECOND * 3 / 2).await;
         assert_eq!(metrics.value(gauge, None).to_string(), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn bulkheads_gauge_shows_an_open_body_if_it_holds_the_permit() {
+    let metrics = Metrics::of("bulkhead", "files");
+    let bulkhead = metrics.record(|| BulkheadLayer::http("files", 8).unwrap());
+    Row::of("`mainstay_bodies_open`").assert_code("hold(UntilBodyEnd)");
+    let files = service_fn(async |_| Ok::<_, BoxError>(Response::new("text".to_owned())));
+    let files = bulkhead.hold(UntilBodyEnd).layer(files);
+    let in_flight = || {
+        metrics
+            .value("mainstay_bulkhead_in_flight", None)
+            .to_string()
+    };
+    let response = files.oneshot(Request::new(())).await.unwrap();
+    assert_eq!(in_flight(), "1");
+    drop(response);
+    assert_eq!(in_flight(), "0");
 }
 
 /// Returns a channel that never connects, with room for two calls.
