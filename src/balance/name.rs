@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::fmt;
+use std::mem::DropGuard;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -80,22 +81,15 @@ impl<F: Future> Future for Tracked<F> {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = self.project();
         let outer = LATEST_ENDPOINT.replace(Some(LatestEndpoint::default()));
-        let guard = TrackGuard(this.latest, outer);
+        // Saves the endpoint of this poll, and restores the outer call, also after a panic.
+        let guard = DropGuard::new(outer, |outer| {
+            if let Some(LatestEndpoint(Some(name))) = LATEST_ENDPOINT.replace(outer) {
+                name.record();
+                this.latest.0 = Some(name);
+            }
+        });
         let polled = this.call.poll(cx);
         drop(guard);
         polled.map(|output| (output, this.latest.0.take()))
-    }
-}
-
-/// When dropped, saves the endpoint that this poll has recorded, and restores the outer tracked
-/// call. This also happens after a panic.
-struct TrackGuard<'a>(&'a mut LatestEndpoint, Option<LatestEndpoint>);
-
-impl Drop for TrackGuard<'_> {
-    fn drop(&mut self) {
-        if let Some(LatestEndpoint(Some(name))) = LATEST_ENDPOINT.replace(self.1.take()) {
-            name.record();
-            self.0.0 = Some(name);
-        }
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! Only a report can start the next round. So a pause of the whole process counts as one round.
 
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -46,7 +47,10 @@ impl QueueWatch {
     ) -> Result<T, E> {
         let mut admission = pin!(admission);
         loop {
-            let _report = Report::new(&self);
+            self.check();
+            // The call counts in the round in which it was last polled.
+            let round = self.rounds.lock().add();
+            let _counted = DropGuard::new(round, |round| self.rounds.lock().remove(round));
             if let Ok(result) = timeout(ROUND, &mut admission).await {
                 return result.inspect(|_| self.rounds.lock().since_admission = 0);
             }
@@ -71,26 +75,6 @@ impl QueueWatch {
                 ),
             );
         });
-    }
-}
-
-/// Counts a waiting call in the round in which it was last polled.
-struct Report<'a> {
-    watch: &'a QueueWatch,
-    round: usize,
-}
-
-impl<'a> Report<'a> {
-    fn new(watch: &'a QueueWatch) -> Self {
-        watch.check();
-        let round = watch.rounds.lock().add();
-        Self { watch, round }
-    }
-}
-
-impl Drop for Report<'_> {
-    fn drop(&mut self) {
-        self.watch.rounds.lock().remove(self.round);
     }
 }
 

@@ -1,6 +1,7 @@
 //! State that the clones of a gate share, and the task that records a term.
 
 use std::future::poll_fn;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -48,10 +49,13 @@ impl Shared {
         if is_raised {
             self.wake_all();
         }
-        let mut caller = WaitingCaller {
-            state: &self.state,
-            is_counted: false,
-        };
+        // The caller counts as waiting from its first wait on.
+        let mut is_counted = DropGuard::new(false, |is_counted| {
+            if is_counted {
+                let mut state = self.state.lock();
+                state.waiting = state.waiting.saturating_sub(1);
+            }
+        });
         loop {
             // Created before the state is read, so that no later change is missed.
             let mut changed = pin!(self.changed.notified());
@@ -63,37 +67,16 @@ impl Shared {
                 {
                     return Ok(taken);
                 }
-                caller.count(&mut state);
+                if !*is_counted {
+                    state.waiting = state.waiting.saturating_add(1);
+                    *is_counted = true;
+                }
                 step
             };
             if step == RecordStep::Write {
                 TermWrite::new(Arc::clone(self), token).start();
             }
             poll_fn(|cx| poll_notified(changed.as_mut(), cx)).await;
-        }
-    }
-}
-
-/// A caller that counts as waiting from its first wait until it is dropped.
-struct WaitingCaller<'a> {
-    state: &'a Lock<GateState>,
-    is_counted: bool,
-}
-
-impl WaitingCaller<'_> {
-    fn count(&mut self, state: &mut GateState) {
-        if !self.is_counted {
-            state.waiting = state.waiting.saturating_add(1);
-            self.is_counted = true;
-        }
-    }
-}
-
-impl Drop for WaitingCaller<'_> {
-    fn drop(&mut self) {
-        if self.is_counted {
-            let mut state = self.state.lock();
-            state.waiting = state.waiting.saturating_sub(1);
         }
     }
 }
