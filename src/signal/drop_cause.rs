@@ -51,3 +51,14 @@ impl CurrentValue for DropCause {
         DROP_CAUSE.with(then)
     }
 }
+
+/// Returns the time for which a call has run, while a timeout layer drops the call's future.
+///
+/// The destructor of an inner layer's future can use it to distinguish a timeout from a caller that
+/// stopped waiting.
+pub fn expired_after() -> Option<Duration> {
+    match DropCause::current()? {
+        DropCause::Timeout(elapsed) | DropCause::Deadline(elapsed) => Some(elapsed),
+        DropCause::Superseded | DropCause::Max(_) => None,
+    }
+}
