@@ -17,6 +17,9 @@ const INSTRUMENTS: &[(&str, &str)] = &[
 /// Words with our prefix that are not metrics.
 const NO_METRICS: &[&str] = &["mainstay_loom", "mainstay_opentelemetry"];
 
+/// Only the changelog may name these.
+const DELETED_METRICS: &[&str] = &["mainstay_bodies_open", "mainstay_timeout_pending"];
+
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     let mut faults: Vec<_> = tree.product().flat_map(instruments).collect();
     faults.extend(undocumented(tree));
@@ -116,6 +119,7 @@ fn unknown_metrics(tree: &Tree) -> Vec<Fault> {
         // Prometheus adds this suffix for the buckets of a histogram.
         let named = named.map(|word| word.strip_suffix("_bucket").unwrap_or(word));
         let named = named.filter(|word| !NO_METRICS.contains(word) && !is_crate(word));
+        let named = named.filter(|word| path != "CHANGELOG.md" || !DELETED_METRICS.contains(word));
         for word in named.filter(|word| !metrics.contains_key(word)) {
             let what = format!("there is no metric `{word}`");
             let remedy = "correct the page, or the metric";
