@@ -149,8 +149,8 @@ async fn with_state_lets_a_gateway_reuse_responses() {
     for change in [set_origin, rebuild] {
         let old = || pages().layer(route(public_cache()));
         assert_eq!(visit_gateway(under(change, old()), "").await, NO_REUSE);
-        let with_step = old().with_state(());
-        assert_eq!(visit_gateway(under(change, with_step), "").await, REUSE);
+        let with_state = old().with_state(());
+        assert_eq!(visit_gateway(under(change, with_state), "").await, REUSE);
         let at_the_end = under(change, old()).with_state(());
         assert_eq!(visit_gateway(at_the_end, "").await, REUSE);
     }
@@ -163,8 +163,8 @@ async fn with_state_lets_a_fallible_route_reuse_responses() {
         pages().layer(route((public_cache(), timeout)))
     };
     assert_eq!(visit_gateway(old(), "").await, NO_REUSE);
-    let with_step = old().with_state(());
-    assert_eq!(visit_gateway(with_step, "").await, REUSE);
+    let with_state = old().with_state(());
+    assert_eq!(visit_gateway(with_state, "").await, REUSE);
 }
 
 #[tokio::test]

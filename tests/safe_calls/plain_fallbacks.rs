@@ -50,14 +50,14 @@ async fn safe_methods_gives_the_reads_around_http() {
     let only_retry = |to: &Backend| boxed(old().retry(3).build().unwrap().service(transport(to)));
     assert_eq!(around_http(only_retry, READ).await, (1, false));
 
-    let with_step = |to: &Backend| {
+    let with_rule = |to: &Backend| {
         let stack = old()
             .retry(3)
             .map_retry(|retry| retry.replay(SafeMethods::default()));
         boxed(stack.build().unwrap().service(transport(to)))
     };
-    assert_eq!(around_http(with_step, READ).await, (3, true));
-    assert_eq!(around_http(with_step, WRITE).await, (1, false));
+    assert_eq!(around_http(with_rule, READ).await, (3, true));
+    assert_eq!(around_http(with_rule, WRITE).await, (1, false));
 
     let of_http = |to: &Backend| client(http_stack(), transport(to));
     assert_eq!(around_http(of_http, READ).await.0, 3);

@@ -76,7 +76,6 @@ async fn http_or_by_clone_gives_the_hedges_of_new() {
     );
 }
 
-/// The recipe in the guide of 0.2.0, with the step.
 #[derive(Clone, Default)]
 struct UnlessForbidden(SafeMethods);
 

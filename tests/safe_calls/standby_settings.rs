@@ -139,7 +139,7 @@ async fn shared_keys_replaces_the_list_of_methods() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_step_lets_a_generated_key_fail_over() {
+async fn each_setting_lets_a_generated_key_fail_over() {
     let old = BalanceConfig::default;
     let fault = Responds(503);
     assert_eq!(runs_with_generated_key(old(), fault).await, [3, 0]);

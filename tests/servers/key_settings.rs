@@ -54,8 +54,8 @@ async fn status(app: &Router, method: &str, key: Option<u32>, bytes: usize) -> u
 async fn methods_frees_put_and_delete_and_keeps_required() {
     let header = KeyHeader::new().required().body_max(8 << 20);
     let old = || keys(IdempotencyConfig::at_most_once()).prepare(header.clone());
-    let with_step = old().methods([Method::POST, Method::PATCH]);
-    for (keys, with_used_key) in [(old(), 422), (with_step, 200)] {
+    let with_methods = old().methods([Method::POST, Method::PATCH]);
+    for (keys, with_used_key) in [(old(), 422), (with_methods, 200)] {
         let app = routes().layer(route(keys));
         assert_eq!(status(&app, "POST", None, 0).await, 400);
         assert_eq!(status(&app, "PATCH", None, 0).await, 400);

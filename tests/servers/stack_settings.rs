@@ -109,8 +109,8 @@ async fn only_the_second_layer_runs_without_the_first_call() {
 async fn content_type_gives_the_grpc_status_of_a_rejection() {
     let stack = Stack::grpc_server("shop").timeout(MS).build().unwrap();
     let app = routes().layer(stack);
-    let with_step = Request::post("/1").header("content-type", "application/grpc");
-    for (request, status) in [(Request::post("/1"), 504), (with_step, 200)] {
+    let with_type = Request::post("/1").header("content-type", "application/grpc");
+    for (request, status) in [(Request::post("/1"), 504), (with_type, 200)] {
         let response = app.clone().oneshot(request.body(Body::empty()).unwrap());
         let response = response.await.unwrap();
         assert_eq!(response.status(), status);
@@ -119,13 +119,13 @@ async fn content_type_gives_the_grpc_status_of_a_rejection() {
 }
 
 /// Returns the number of messages in `upload`.
-async fn count(mut upload: Streaming<Bytes>, has_step: bool) -> Result<u32, Code> {
+async fn count(mut upload: Streaming<Bytes>, ends_at_abort: bool) -> Result<u32, Code> {
     let mut messages = 0;
     loop {
         match upload.message().await {
             Ok(Some(_)) => messages += 1,
             Ok(None) => return Ok(messages),
-            Err(status) if has_step && status.code() == Code::Aborted => return Ok(messages),
+            Err(status) if ends_at_abort && status.code() == Code::Aborted => return Ok(messages),
             Err(status) => return Err(status.code()),
         }
     }
@@ -133,15 +133,14 @@ async fn count(mut upload: Streaming<Bytes>, has_step: bool) -> Result<u32, Code
 
 #[tokio::test(start_paused = true)]
 async fn aborted_as_the_end_keeps_a_cancelled_upload() {
-    for (has_step, expected) in [(false, Err(Code::Aborted)), (true, Ok(2))] {
+    for (ends_at_abort, expected) in [(false, Err(Code::Aborted)), (true, Ok(2))] {
         let (results, mut result) = mpsc::unbounded_channel();
         let method = service_fn(move |request: tonic::Request<Streaming<Bytes>>| {
             let results = results.clone();
             // In its own task, the reader outlives the cancelled call.
-            let reader =
-                tokio::spawn(
-                    async move { results.send(count(request.into_inner(), has_step).await) },
-                );
+            let reader = tokio::spawn(async move {
+                results.send(count(request.into_inner(), ends_at_abort).await)
+            });
             async {
                 reader.await.unwrap().unwrap();
                 Ok::<_, Status>(tonic::Response::new(Bytes::new()))

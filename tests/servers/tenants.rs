@@ -107,8 +107,8 @@ async fn abandoned_handlers(permits: u32, config: IdempotencyConfig) -> usize {
 #[tokio::test(start_paused = true)]
 async fn smaller_bulkhead_or_executions_bounds_two_scopes() {
     let old = IdempotencyConfig::at_most_once;
-    let without_step = abandoned_handlers(8, old()).await;
-    assert!((16..32).contains(&without_step), "{without_step}");
+    let by_default = abandoned_handlers(8, old()).await;
+    assert!((16..32).contains(&by_default), "{by_default}");
     assert!(abandoned_handlers(4, old()).await < 16);
     assert_eq!(abandoned_handlers(8, old().executions(15)).await, 15);
 }
