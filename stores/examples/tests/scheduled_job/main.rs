@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use deadpool_postgres::{Manager, Pool};
-use tokio::time::{Instant, sleep};
+use tokio::time::{sleep, timeout};
 
 fn pool(address: SocketAddr, size: usize) -> Pool {
     let url = format!("postgres://postgres@{address}/postgres");
@@ -24,9 +24,12 @@ async fn ready_pool(address: SocketAddr) -> Pool {
 }
 
 async fn eventually(mut condition: impl AsyncFnMut() -> bool) {
-    let latest = Instant::now() + Duration::from_secs(60);
-    while !condition().await {
-        assert!(Instant::now() < latest, "it did not happen in time");
-        sleep(Duration::from_millis(50)).await;
-    }
+    let wait = async {
+        while !condition().await {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    // The condition can hang too, as on a connection that still runs a query.
+    let waited = timeout(Duration::from_secs(60), wait).await;
+    assert!(waited.is_ok(), "it did not happen in time");
 }
