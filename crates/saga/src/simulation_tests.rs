@@ -235,7 +235,17 @@ impl Node {
         cx: &mut Context<'_, Self>,
     ) {
         let took = cx.now().saturating_sub(began);
+        let is_declined = matches!(outcome, Outcome::Declined(_));
+        let is_going_forward = attempt.progress.undoing.is_none();
         let mut write = self.policy.end(attempt, outcome, took, cx.random());
+        // 0.4 turned the flag off when a decline made a saga stuck. Such records must stay safe.
+        let record = &mut write.record;
+        let is_stuck = record.status == Status::Stuck && is_declined && is_going_forward;
+        if is_stuck && (record.id == "a" || self.mutant == Mutant::Resume) {
+            let mut progress = Progress::read(&record.data).unwrap();
+            progress.unsure = false;
+            record.data = progress.write();
+        }
         // The runner shuts down.
         if cx.random().is_multiple_of(20) {
             write.release();
