@@ -13,7 +13,7 @@ use crate::transport::service_error::classify_with_status;
 use super::layer::Shared;
 use super::safety::Key;
 
-/// The state of one call's idempotency key.
+/// The key of one call, and the status that its latest error has raised.
 ///
 /// In each method, `may_have_run` is true if an earlier attempt of this call may have run.
 pub(super) struct KeyedCall {
@@ -21,8 +21,8 @@ pub(super) struct KeyedCall {
     pub(super) key: Key,
     /// True if that key was generated for this call.
     has_new_key: bool,
-    /// Set if the latest error has a status that can hide an earlier result.
-    suspect_error: Option<Failure>,
+    /// The status that the latest error has raised, as `error_for_status` does.
+    raised_status: Option<u16>,
 }
 
 impl KeyedCall {
@@ -31,13 +31,13 @@ impl KeyedCall {
         Self {
             key: Key::Missing,
             has_new_key,
-            suspect_error: None,
+            raised_status: None,
         }
     }
 
     /// Records an attempt that has ended with an error. Such an error can have a `status`.
-    pub(super) fn record_error(&mut self, status: Option<u16>) {
-        self.suspect_error = hiding_status(status);
+    pub(super) const fn record_error(&mut self, status: Option<u16>) {
+        self.raised_status = status;
     }
 
     /// Returns true if the next result can be the response to a duplicate request.
@@ -88,7 +88,7 @@ impl KeyedCall {
 
     /// Returns the latest error's status as a failure, if it can hide an earlier result.
     fn hiding_error(&self, may_have_run: bool) -> Option<Failure> {
-        let failure = self.suspect_error?;
+        let failure = hiding_status(self.raised_status)?;
         let has_earlier_request = if is_conflict(failure) && !self.has_new_key {
             // Only the headers show a duplicate of an earlier call, and the error has lost them.
             matches!(self.key, Key::Accepted | Key::Received)
