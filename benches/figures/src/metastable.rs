@@ -5,11 +5,11 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use mainstay::budget::{TokenBudget, TokenConfig};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::deadline::{
     DeadlineClientConfig, DeadlineClientLayer, DeadlineServerConfig, DeadlineServerLayer,
 };
-use mainstay::budget::{TokenBudget, TokenConfig};
 use mainstay::retry::{ByClone, Jitter, RetryConfig, RetryLayer, Unlimited};
 use mainstay::timeout::{TimeoutConfig, TimeoutLayer};
 use tokio::time::{Instant, sleep, sleep_until};

@@ -1,11 +1,9 @@
-//! The cost of compiling: the number of crates, and the seconds of a clean release build.
+//! The cost of compiling: the number of crates, and the time of a call site.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-use tokio::time::Instant;
 
 /// The builds, with their lines under `[dependencies]`.
 const BUILDS: &[(&str, &str)] = &[
@@ -53,13 +51,12 @@ const BUILDS: &[(&str, &str)] = &[
 /// The places that a crate gets in addition to its first one.
 const PLACES: u32 = 6;
 
-/// Returns the table of the crates, and prints the time of each build.
+/// Returns the table of the crates that each build compiles.
 pub fn table() -> String {
     let folder = std::env::temp_dir().join(format!("mainstay-builds-{}", std::process::id()));
     let mut text = "| Build | crates |\n|---|--:|\n".to_owned();
     for (name, dependency) in BUILDS {
-        let (crates, seconds) = build(&folder, dependency);
-        println!("{name}: {seconds:.1} s");
+        let crates = count_crates(&folder, dependency);
         text += &format!("| {name} | {crates} |\n");
     }
     text
@@ -139,8 +136,7 @@ fn create(folder: &Path, dependency: &str) {
     cargo(folder, &["fetch"]);
 }
 
-/// Returns the number of crates, and the seconds.
-fn build(folder: &Path, dependency: &str) -> (usize, f64) {
+fn count_crates(folder: &Path, dependency: &str) -> usize {
     create(folder, dependency);
     let tree = [
         "tree",
@@ -161,12 +157,9 @@ fn build(folder: &Path, dependency: &str) -> (usize, f64) {
         })
         .filter(|name| !name.is_empty())
         .collect();
-    let start = Instant::now();
-    cargo(folder, &["build", "--release", "--offline"]);
-    let seconds = start.elapsed().as_secs_f64();
     let _ = fs::remove_dir_all(folder);
     // Do not count the empty crate that has the dependency.
-    (crates.len() - 1, seconds)
+    crates.len() - 1
 }
 
 fn cargo(folder: &Path, arguments: &[&str]) -> String {

@@ -20,6 +20,7 @@ use tokio::task::{JoinHandle, yield_now};
 use tokio::time::sleep;
 
 use crate::clients::{Call, Transport};
+use crate::recorders;
 use crate::tables::{Load, Side, Subject};
 
 /// Number of requests in flight, each on its own connection. gRPC has one for all.
@@ -67,6 +68,7 @@ pub struct Runtimes {
 pub struct Lane {
     call: Call,
     address: String,
+    needs_metrics_0_24: bool,
 }
 
 impl Lane {
@@ -116,6 +118,7 @@ impl Runtimes {
         Lane {
             call: (subject.client)(Transport::new(client)),
             address,
+            needs_metrics_0_24: subject.name.ends_with("tower-resilience"),
         }
     }
 
@@ -125,6 +128,7 @@ impl Runtimes {
             Side::Server => (meter, unmeasured),
             Side::Client => (unmeasured, meter),
         };
+        let _recorder = lane.needs_metrics_0_24.then(recorders::enter_0_24);
         // Before the measurement, because it is the work of the caller.
         let mut requests = lane.requests(load);
         let mut calls: Vec<JoinHandle<()>> = Vec::with_capacity(CALLS as usize);

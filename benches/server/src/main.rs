@@ -11,6 +11,7 @@ mod page;
 mod peers;
 mod programs;
 mod publish;
+mod recorders;
 mod rounds;
 mod servers;
 mod tables;
@@ -19,9 +20,9 @@ mod ways;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::recorders::Recorders;
 use crate::tables::{TABLES, Table};
 
 const HELP: &str = "\
@@ -30,7 +31,7 @@ cargo run --release -- COMMAND
   times [TABLE]...         measures processor time, for 40 s each table
   counts [TABLE]...        counts instructions, locked operations and allocations, with valgrind
   memory                   counts the bytes of the layers, of a call in flight and of a key
-  builds                   measures clean builds: their crates and seconds
+  builds                   counts the crates of a build, with several sets of features
   places                   measures the build time of each further place that calls `run`
   profile TABLE ROW LOAD   sends requests for a profiler; rows and loads are numbered from 0
 
@@ -59,11 +60,11 @@ fn main() -> ExitCode {
 fn run(words: &[&str], writes: bool) -> Option<()> {
     match words {
         ["times", names @ ..] => {
-            let recorder = install_recorder();
+            let recorders = Recorders::install();
             for table in tables(names)? {
                 let each = Duration::from_secs(20);
                 let times =
-                    |threads| rounds::times(table, threads, each, &|| recorder.run_upkeep());
+                    |threads| rounds::times(table, threads, each, &|| recorders.run_upkeep());
                 let text = page::times(table, &[times(1), times(2)]);
                 page::publish(&format!("times {}", table.name), &text, writes);
             }
@@ -78,7 +79,7 @@ fn run(words: &[&str], writes: bool) -> Option<()> {
         ["builds"] => page::publish("builds", &builds::table(), writes),
         ["places"] => page::publish("places", &builds::places(), writes),
         ["profile", name, row, load] => {
-            install_recorder();
+            Recorders::install();
             let table = Table::named(name)?;
             let subjects = (table.subjects)();
             let subject = subjects.get(row.parse::<usize>().ok()?)?;
@@ -88,12 +89,6 @@ fn run(words: &[&str], writes: bool) -> Option<()> {
         _ => return None,
     }
     Some(())
-}
-
-/// Times and counts use the same recorder, so that the counts explain the times.
-fn install_recorder() -> PrometheusHandle {
-    let recorder = PrometheusBuilder::new().install_recorder();
-    recorder.expect("no recorder is installed yet")
 }
 
 fn tables(names: &[&str]) -> Option<Vec<&'static Table>> {
