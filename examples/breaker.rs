@@ -1,5 +1,6 @@
 //! A circuit breaker stops the calls to a service that is down, and probes it until it recovers.
-//! Its paused clock needs tokio's feature `test-util`. `cargo run --example breaker` prints:
+//! Its paused clock needs tokio's feature `test-util`.
+//! `cargo run -p mainstay-tour --bin breaker` prints:
 //!
 //! ```text
 //!  0 s: the service fails; the circuit is Closed

@@ -1,5 +1,5 @@
 //! A bulkhead limits the concurrent calls to a slow service. Of four calls, two run, one waits, and
-//! one is rejected. `cargo run --example bulkhead` prints:
+//! one is rejected. `cargo run -p mainstay-tour --bin bulkhead` prints:
 //!
 //! ```text
 //! call 1 starts

@@ -1,5 +1,5 @@
 //! An idempotency key keeps a duplicate request from charging a card twice. It needs the feature
-//! `idempotency`. `cargo run --example idempotency` prints:
+//! `idempotency`. `cargo run -p mainstay-tour --bin idempotency` prints:
 //!
 //! ```text
 //!   the service charges 12 EUR

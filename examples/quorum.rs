@@ -1,6 +1,6 @@
 //! Three nodes elect a leader by majority, and then lose contact one after another. It needs the
 //! feature `coordination`, and its paused clock needs tokio's feature `test-util`.
-//! `cargo run --example quorum` prints:
+//! `cargo run -p mainstay-tour --bin quorum` prints:
 //!
 //! ```text
 //! node 1 wins, with the fencing token 1

@@ -1,5 +1,5 @@
 //! A retry layer retries a transient error, and returns a permanent error at once.
-//! `cargo run --example retry` prints:
+//! `cargo run -p mainstay-tour --bin retry` prints:
 //!
 //! ```text
 //!   an attempt returns Err(Busy)

@@ -8,7 +8,7 @@
 //! a query. See `docs/databases.md`.
 //!
 //! It needs the feature `idempotency`, and its paused clock needs tokio's feature `test-util`.
-//! `cargo run --example six_layers` prints:
+//! `cargo run -p mainstay-tour --bin six_layers` prints:
 //!
 //! ```text
 //! trace context:

@@ -1,4 +1,4 @@
-//! A timeout cancels a call that hangs. `cargo run --example timeout` prints:
+//! A timeout cancels a call that hangs. `cargo run -p mainstay-tour --bin timeout` prints:
 //!
 //! ```text
 //! item 1: in stock

@@ -1,5 +1,5 @@
 //! A shop calls a stock service, which fails once. Both log the caller's trace id, and each attempt
-//! has its own span id. `cargo run --example trace` prints:
+//! has its own span id. `cargo run -p mainstay-tour --bin trace` prints:
 //!
 //! ```text
 //! shop:  trace 0af7651916cd43dd8448eb211c80319c

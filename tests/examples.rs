@@ -88,6 +88,15 @@ async fn short_examples_print_their_documented_output() {
 }
 
 #[test]
+fn tour_has_each_short_example() {
+    let manifest = fs::read_to_string("examples/tour/Cargo.toml").unwrap();
+    for name in SHORT {
+        let entry = format!("[[bin]]\nname = \"{name}\"\npath = \"../{name}.rs\"");
+        assert!(manifest.replace('\r', "").contains(&entry), "{name}");
+    }
+}
+
+#[test]
 fn readme_lists_every_example() {
     let readme = fs::read_to_string("examples/README.md").unwrap();
     for entry in fs::read_dir("examples").unwrap() {
