@@ -107,6 +107,14 @@ def recovery(output: str) -> Iterator[Quote]:
         yield Quote("measurements/recovery.md", f"| {end - first:,} | {count} | {largest:.0f} points |")
 
 
+def refunds(output: str) -> Iterator[Quote]:
+    calls, successes, requests = numbers("# calls, # successes, # requests", output)
+    yield Quote(
+        "retry.md",
+        f"{100 * successes / calls:.0f} % of the calls succeed, with {requests / calls:.2f} requests for each call",
+    )
+
+
 def register(output: str) -> Iterator[Quote]:
     first, second, third = numbers("without the write-back, # of 2000", output)
     yield Quote("measurements/stores.md", f"{first:.0f}, {second:.0f} and {third:.0f} are not linearizable")
@@ -148,6 +156,7 @@ SOURCES: dict[str, Callable[[str], Iterator[Quote]]] = {
     "outages": outages,
     "quota": quota,
     "recovery": recovery,
+    "refunds": refunds,
     "register": register,
     "repair": repair,
     "retried-timeouts": retried_timeouts,

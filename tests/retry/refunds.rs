@@ -114,7 +114,8 @@ async fn with_failures(config: RetryConfig, one_in: u64) -> (u32, u32) {
 /// Three attempts without any budget complete 96.3 % of the calls.
 #[tokio::test(start_paused = true)]
 async fn random_failures_get_all_their_retries() {
-    let (successes, _) = with_failures(RetryConfig::default(), 3).await;
+    let (successes, requests) = with_failures(RetryConfig::default(), 3).await;
+    println!("{CALLS} calls, {successes} successes, {requests} requests");
     assert!(successes * 100 >= 95 * CALLS, "{successes}");
 }
 
