@@ -7,7 +7,6 @@ It builds in a copy of the repository, with Cargo's default profiles. Each progr
 import os
 import resource
 import shutil
-import statistics
 import subprocess
 import tempfile
 import time
@@ -23,7 +22,9 @@ ROWS = {
     "tower-resilience": "tower-resilience",
     "tower and reqwest-retry": "tower",
 }
-EDITS = 5
+# The rows take turns, and the lowest time counts, because the speed of a shared machine drifts.
+ROUNDS = 2
+EDITS = 3
 
 
 def program(feature: str) -> str:
@@ -66,17 +67,34 @@ def check(binary: Path) -> None:
             server.kill()
 
 
-def measure(folder: Path, feature: str) -> tuple[float, float, float]:
-    """Returns the seconds of a clean build and of a rebuild, and the megabytes of the release binary."""
-    package, debug, release = folder / "source/benches/service", folder / "debug", folder / "release"
-    # The rows share the release build's dependencies, because only its result is measured.
-    build(package, release, feature, "plain")
-    binary = release / "plain" / program(feature)
+def debug_times(package: Path, target: Path, feature: str) -> tuple[float, float]:
+    """Returns the seconds of a clean build, and of a rebuild."""
+    clean = build(package, target, feature, "dev")
+    edited = min(rebuild(package, target, feature, edit) for edit in range(EDITS))
+    shutil.rmtree(target)
+    return clean, edited
+
+
+def release_megabytes(package: Path, target: Path, feature: str) -> float:
+    """Returns the size of the release binary. It is not timed, so the rows can share `target`."""
+    build(package, target, feature, "plain")
+    binary = target / "plain" / program(feature)
     check(binary)
-    clean = build(package, debug, feature, "dev")
-    edited = statistics.median(rebuild(package, debug, feature, edit) for edit in range(EDITS))
-    shutil.rmtree(debug)
-    return clean, edited, binary.stat().st_size / 1e6
+    return binary.stat().st_size / 1e6
+
+
+def measure(folder: Path) -> dict[str, list[float]]:
+    """Returns the three figures of each feature."""
+    source = folder / "source"
+    shutil.copytree(ROOT, source, ignore=shutil.ignore_patterns("target", ".git"))
+    package = source / "benches/service"
+    sizes = {feature: release_megabytes(package, folder / "release", feature) for feature in ROWS.values()}
+    rounds = [{feature: debug_times(package, folder / "debug", feature) for feature in sizes} for _ in range(ROUNDS)]
+    figures = {}
+    for feature, size in sizes.items():
+        clean, edited = zip(*(times[feature] for times in rounds), strict=True)
+        figures[feature] = [min(clean), min(edited), size]
+    return figures
 
 
 def main() -> None:
@@ -84,17 +102,13 @@ def main() -> None:
     for name in ("CARGO_INCREMENTAL", "RUSTC_WRAPPER"):
         os.environ.pop(name, None)
     with tempfile.TemporaryDirectory() as scratch:
-        folder = Path(scratch)
-        shutil.copytree(ROOT, folder / "source", ignore=shutil.ignore_patterns("target", ".git"))
-        print("| Layers | A clean debug build | A rebuild after an edit | The release binary |\n|---|--:|--:|--:|")
-        alone = (0.0, 0.0, 0.0)
-        for title, feature in ROWS.items():
-            figures = measure(folder, feature)
-            clean, edited, size = (figure - base for figure, base in zip(figures, alone, strict=True))
-            sign = "+" if feature else ""
-            print(f"| {title} | {clean:{sign}.0f} s | {edited:{sign}.1f} s | {size:{sign}.1f} MB |", flush=True)
-            if not feature:
-                alone = figures
+        figures = measure(Path(scratch))
+    print("| Layers | A clean debug build | A rebuild after an edit | The release binary |\n|---|--:|--:|--:|")
+    for title, feature in ROWS.items():
+        added = [own - base for own, base in zip(figures[feature], figures[""], strict=True)]
+        clean, edited, size = added if feature else figures[""]
+        sign = "+" if feature else ""
+        print(f"| {title} | {clean:{sign}.0f} s | {edited:{sign}.1f} s | {size:{sign}.1f} MB |")
 
 
 if __name__ == "__main__":
