@@ -6,7 +6,7 @@
 2. All packages compile with all their features, with the lowest version of each direct dependency that resolves.
    One dependency can raise the version of another, so single features and crates are checked too.
 3. Their docs build with the flag of docs.rs, and have no dead link.
-4. The programs of the README, of docs/first-steps.md and of some further sections run against the unpacked packages,
+4. The programs of the README, and of some sections of the manual, run against the unpacked packages,
    and against the clone's git URL and tag.
 """
 
@@ -26,26 +26,29 @@ from pages import BLOCK, free_port, named_features, wait_for
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 URL = "https://example.com/owner/mainstay"
-PAGES = ["README.md", "docs/first-steps.md"]
 # Each of these sections adds its first program.
 SECTIONS = [
+    ("docs/servers.md", "Single layers"),
+    ("docs/guide/1-stack.md", "The program"),
+    ("docs/servers.md", "The smallest server"),
+    ("docs/guide/5-payment.md", "The shop"),
+    ("docs/guide/5-payment.md", "The client"),
+    ("docs/coordination.md", "Several processes"),
     ("docs/idempotency.md", "A function with a key"),
     ("docs/servers.md", "All six layers"),
     ("docs/testing.md", "A leader lock"),
 ]
-# The Rust blocks of these pages and sections, in their order.
+# The Rust blocks of the README and of these sections, in their order.
 PROGRAMS = [
     "client",
     "read",
     "keys_app",
-    "axum_route",
     "tonic_service",
     "quorum",
     "layers",
+    "axum_route",
     "function",
     "server",
-    "existing_app",
-    "trace_id",
     "keys_server",
     "keys_client",
     "leader",
@@ -62,8 +65,6 @@ MAINS = {
     "axum_route": "let _ = app().unwrap();",
     "tonic_service": 'let channel = Channel::from_static("http://127.0.0.1:0").connect_lazy(); '
     "let _ = (server().unwrap(), client(channel).unwrap());",
-    "existing_app": "let _ = protect(Router::new(), CorsLayer::new()).unwrap();",
-    "trace_id": "let _ = traced(Router::new()).unwrap();",
     "six_layers": 'let routes = Router::new().route("/", axum::routing::get("ok")); '
     "let _ = six_layers(routes).unwrap();",
 }
@@ -114,8 +115,8 @@ def write_package(folder: Path, dependencies: str, unpacked: dict[str, Path]) ->
 
 
 def text_of_programs(crate: Path) -> str:
-    """Returns the PAGES, and each of the SECTIONS up to the end of its first program."""
-    parts = [(crate / page).read_text(encoding="utf-8") for page in PAGES]
+    """Returns the README, and each of the SECTIONS up to the end of its first program."""
+    parts = [(crate / "README.md").read_text(encoding="utf-8")]
     for page, heading in SECTIONS:
         text = (crate / page).read_text(encoding="utf-8")
         text = text[text.index(f"# {heading}\n") :]
@@ -138,7 +139,7 @@ def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> No
     assert output_of("layers") == "7 is in stock\n"
     assert output_of("read") == "12 in stock\n"
     output_of("axum_route")
-    assert output_of("function") == "12 in stock\n"
+    assert f"```text\n{output_of('function')}```" in (ROOT / "docs/guide/1-stack.md").read_text(encoding="utf-8")
     with subprocess.Popen([TARGET / "debug/server"]) as server:
         try:
             wait_for(port)
@@ -151,15 +152,12 @@ def run_first_programs(folder: Path, text: str, unpacked: dict[str, Path]) -> No
 def run_with_features(folder: Path, text: str) -> None:
     """Runs the other programs, with the features that the pages name for them."""
     features = [f"--features=mainstay/{feature}" for feature in named_features(text)]
-    cargo(folder, "add", "tonic@0.14", "tonic-health@0.14", "tracing@0.1")
-    cargo(folder, "add", "tower-http@0.7", "--features=cors,trace")
+    cargo(folder, "add", "tonic@0.14", "tonic-health@0.14")
     cargo(folder, "add", "tracing-subscriber@0.3", "--features=env-filter")
     cargo(folder, "build", *(f"--bin={name}" for name in OTHER_PROGRAMS), *features)
     output_of("keys_app")
     output_of("tonic_service")
     assert output_of("quorum") == "leading with the fencing token 1\n"
-    output_of("existing_app")
-    output_of("trace_id")
     assert output_of("messages") == "booked 4200\n" * 2
     output_of("six_layers")
     assert output_of("lost_lock") == "writing with the fencing token 1\n"

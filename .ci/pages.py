@@ -4,13 +4,13 @@
 
 A page without a `[dependencies]` block has the README's lines, with the features that it names before its program.
 Pages with equal lines share a package. All packages share cargo's target folder, and start from our lock file.
-A program that is marked `no_run` needs a server or never ends, so it is only built.
+A program that is marked `no_run` or `ignore` needs a server or never ends, so it is only built.
 
-`page#heading` is the first program of a section. A section of the README or of the first steps adds its lines to those
-of the README.
+`page#heading` is the first program of a section. A section of the README adds its lines to the README's first lines.
+A section of a chapter has the chapter's lines. All blocks of the chapter on axum form one program.
 
 The short examples count as pages: their first comment names their features. `handler` is an axum handler that returns
-a `CallError`, with the README's lines. `keys` runs the bank, the server and the client of the first steps.
+a `CallError`, with the README's lines. `keys` runs the bank, the shop and the client of the chapter on payments.
 """
 
 import http.client
@@ -30,23 +30,22 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
-MAIN = (
-    "breaker bulkhead clients coordination functions grpc idempotency layers retry servers status testing timeout "
-    "tracing"
-)
+MAIN = "breaker bulkhead coordination idempotency layers retry servers status testing timeout tracing"
+CHAPTERS = "1-stack 2-http-client 3-sdk 4-axum 6-outages 7-job 8-tonic 9-deploy"
 PAGES = ["README.md", *(f"docs/{name}.md" for name in MAIN.split())]
+PAGES += [f"docs/guide/{name}.md" for name in CHAPTERS.split()]
 SHORT = "timeout retry breaker bulkhead idempotency trace six_layers quorum"
 EXAMPLES = [f"examples/{name}.rs" for name in SHORT.split()]
-FIRST_STEPS = "docs/first-steps.md"
+AXUM = "docs/guide/4-axum.md"
+PAYMENT = "docs/guide/5-payment.md"
 SECTIONS = [
     "README.md#An async function",
     "README.md#An axum server with idempotency keys",
     "README.md#A tonic server and client",
     "README.md#A leader lock",
     "README.md#Compose the layers",
-    f"{FIRST_STEPS}#An async function",
-    f"{FIRST_STEPS}#Trace context",
-    f"{FIRST_STEPS}#A leader lock",
+    "docs/guide/8-tonic.md#The client",
+    "docs/coordination.md#Several processes",
     "docs/idempotency.md#A function with a key",
     "docs/databases.md#With sqlx",
     "docs/testing.md#A leader lock",
@@ -111,11 +110,14 @@ def dependencies(introduction: str, program: str) -> Dependencies:
         lines["mainstay"] = {"features": named_features(TOKIO_FEATURE.sub("", introduction))}
         for feature in TOKIO_FEATURE.findall(introduction):
             lines["tokio"]["features"].append(feature)
-    lines["mainstay"]["path"] = str(ROOT)
+    lines["mainstay"]["path"] = "../mainstay"
+    for line in lines.values():
+        if "path" in line:
+            line["path"] = line["path"].replace("../mainstay", str(ROOT))
     return lines
 
 
-def first_steps_dependencies(introduction: str) -> Dependencies:
+def readme_dependencies(introduction: str) -> Dependencies:
     lines = dependencies(program_of("README.md").introduction, "") | own_lines(introduction)
     lines["mainstay"]["features"] += named_features(introduction)
     return lines
@@ -135,8 +137,11 @@ def program_of(page: str) -> Program:
     page, _, heading = page.partition("#")
     text = (ROOT / page).read_text(encoding="utf-8")
     name = Path(page).stem.lower()
+    if page.startswith("docs/guide/"):
+        name = f"chapter-{name}"
     if heading:
-        text = text[text.index(f"# {heading}\n") :]
+        lines = text.partition("```rust")[0] if page.startswith("docs/guide/") else ""
+        text = lines + text[text.index(f"# {heading}\n") :]
         name += "-" + heading.lower().replace(" ", "-")
     if page in RECIPES:
         heading, verb = RECIPES[page]
@@ -144,9 +149,10 @@ def program_of(page: str) -> Program:
         return Program(f"recipe-{name}", notes[notes.index(f"# {heading}\n") :], text, verb)
     if page in EXAMPLES:
         return Program(f"example-{name}", text.partition("```")[0].replace("//!", ""), text)
-    block = next(block for block in BLOCK.finditer(text) if block[1].startswith("rust"))
-    code = block[2] if "fn main" in block[2] else block[2] + "fn main() {}\n"
-    return Program(name, text[: block.start()], code, "build" if "no_run" in block[1] else "run")
+    blocks = [block for block in BLOCK.finditer(text) if block[1].startswith("rust")]
+    code = "".join(block[2] for block in blocks) if page == AXUM else blocks[0][2]
+    code += "" if "fn main" in code else "fn main() {}\n"
+    return Program(name, text[: blocks[0].start()], code, "run" if blocks[0][1] == "rust" else "build")
 
 
 def create_package(package: Path, lines: Dependencies) -> None:
@@ -166,14 +172,13 @@ def wait_for(port: int) -> None:
             if probe.connect_ex(("127.0.0.1", port)) == 0:
                 return
         time.sleep(0.1)
-    sys.exit("the server of the first steps does not listen")
+    sys.exit("the server does not listen")
 
 
 def build_keys(package: Path, port: int, bank_port: int) -> dict[str, str]:
-    """Builds the programs of the first steps' idempotency keys. Returns their files by name."""
-    page = (ROOT / FIRST_STEPS).read_text(encoding="utf-8")
-    text = page.partition("### The server\n")[2].partition("### The three rules\n")[0]
-    create_package(package, first_steps_dependencies(text.partition("```rust")[0]))
+    """Builds the programs of the chapter on payments. Returns their files by name."""
+    text = (ROOT / PAYMENT).read_text(encoding="utf-8")
+    create_package(package, dependencies(text, ""))
     server, client = (code for language, code in BLOCK.findall(text) if language.startswith("rust"))
     programs = {
         "bank": program_of("docs/idempotency.md").code,
@@ -261,8 +266,8 @@ def passes(page: str, folder: Path, packages: dict[str, Path]) -> bool:
         return True
     program = program_of(page)
     name, verb = program.name, program.verb
-    if page.startswith((FIRST_STEPS, "README.md#")):
-        lines = first_steps_dependencies(program.introduction)
+    if page.startswith("README.md#"):
+        lines = readme_dependencies(program.introduction)
     else:
         lines = dependencies(program.introduction, program.code)
     package = packages.setdefault(manifest("", lines), folder / name)

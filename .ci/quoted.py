@@ -87,7 +87,7 @@ def lost_responses(output: str) -> Iterator[Quote]:
 
 def migrating(output: str) -> Iterator[Quote]:
     for table in printed(r"^\| Client .*\n(\|.*\n)+", output):
-        yield Quote("outages.md", table[0], tolerance=0.1)
+        yield Quote("guide/6-outages.md", table[0], tolerance=0.1)
 
 
 def outages(output: str) -> Iterator[Quote]:

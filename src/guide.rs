@@ -30,6 +30,43 @@ mod caching {}
 #[cfg_attr(doc, doc = include_str!("../CHANGELOG.md"))]
 pub mod changelog {}
 
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-guide-1-stack.in"))]
+#[cfg_attr(doc, doc = include_str!("../docs/guide/1-stack.md"))]
+pub mod chapter_1_stack {}
+
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-guide-2-http-client.in"))]
+#[cfg_attr(doc, doc = include_str!("../docs/guide/2-http-client.md"))]
+pub mod chapter_2_http_client {}
+
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-guide-3-sdk.in"))]
+#[cfg_attr(doc, doc = include_str!("../docs/guide/3-sdk.md"))]
+pub mod chapter_3_sdk {}
+
+// The blocks of this chapter compile only together. The package `e2e/recipes` runs them.
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-guide-4-axum.in"))]
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/guide/4-axum.md"))]
+pub mod chapter_4_axum {}
+
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-guide-5-payment.in"))]
+#[cfg_attr(doc, doc = include_str!("../docs/guide/5-payment.md"))]
+pub mod chapter_5_payment {}
+
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-guide-6-outages.in"))]
+#[cfg_attr(doc, doc = include_str!("../docs/guide/6-outages.md"))]
+pub mod chapter_6_outages {}
+
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-guide-7-job.in"))]
+#[cfg_attr(doc, doc = include_str!("../docs/guide/7-job.md"))]
+pub mod chapter_7_job {}
+
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-guide-8-tonic.in"))]
+#[cfg_attr(doc, doc = include_str!("../docs/guide/8-tonic.md"))]
+pub mod chapter_8_tonic {}
+
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-guide-9-deploy.in"))]
+#[cfg_attr(doc, doc = include_str!("../docs/guide/9-deploy.md"))]
+pub mod chapter_9_deploy {}
+
 #[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-clients.in"))]
 #[cfg_attr(doc, doc = include_str!("../docs/clients.md"))]
 pub mod clients {}
@@ -59,10 +96,6 @@ pub mod errors {}
 #[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-features.in"))]
 #[cfg_attr(doc, doc = include_str!("../docs/features.md"))]
 pub mod features {}
-
-#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-first-steps.in"))]
-#[cfg_attr(doc, doc = include_str!("../docs/first-steps.md"))]
-pub mod first_steps {}
 
 // The package `e2e/frameworks` runs the code of this page.
 #[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-frameworks.in"))]
@@ -148,6 +181,18 @@ mod timeout {}
 #[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-troubleshooting.in"))]
 #[cfg_attr(doc, doc = include_str!("../docs/troubleshooting.md"))]
 pub mod troubleshooting {}
+
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-upgrading-0-3.in"))]
+#[cfg_attr(doc, doc = include_str!("../docs/upgrading/0.3.md"))]
+pub mod upgrading_to_0_3 {}
+
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-upgrading-0-4.in"))]
+#[cfg_attr(doc, doc = include_str!("../docs/upgrading/0.4.md"))]
+pub mod upgrading_to_0_4 {}
+
+#[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-upgrading-from-0-1.in"))]
+#[cfg_attr(doc, doc = include_str!("../docs/upgrading/from-0.1.md"))]
+pub mod upgrading_from_0_1 {}
 
 #[doc = "# Every setting of a stack\n```toml"]
 #[cfg_attr(doc, doc = include_str!("../docs/stacks.toml"))]

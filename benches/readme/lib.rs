@@ -77,7 +77,7 @@ pub mod keyed_server {
 }
 
 pub mod route {
-    program!("an-axum-route");
+    program!("single-layers");
 
     pub fn bare() -> Router {
         Router::new().route("/stock", get(async || "in stock"))

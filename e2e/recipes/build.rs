@@ -4,15 +4,18 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::{env, fs};
 
-const PAGES: [(&str, &str); 1] = [("merging.rs", "../../crates/replication/docs/merging.md")];
+/// All blocks of each of these pages form one program.
+const PAGES: [(&str, &str); 2] = [
+    ("axum-service.rs", "../../docs/guide/4-axum.md"),
+    ("merging.rs", "../../crates/replication/docs/merging.md"),
+];
 
 /// Each section and subsection of these pages is a program of its own. Its file has the name of its
 /// heading, after the page's prefix.
-const PAGES_BY_SECTION: [(&str, &str); 17] = [
+const PAGES_BY_SECTION: [(&str, &str); 16] = [
     ("outages-", "../../docs/outages.md"),
     ("clients-", "../../docs/clients.md"),
     ("errors-", "../../docs/errors.md"),
-    ("first-steps-", "../../docs/first-steps.md"),
     ("functions-", "../../docs/functions.md"),
     ("grpc-", "../../docs/grpc.md"),
     ("idempotency-", "../../docs/idempotency.md"),
@@ -28,54 +31,138 @@ const PAGES_BY_SECTION: [(&str, &str); 17] = [
     ("tracing-", "../../docs/tracing.md"),
 ];
 
-const SAGA_PAGE: &str = "../../crates/saga/README.md";
+/// The code between a heading and the next section, as the tests need it.
+struct Program {
+    file: &'static str,
+    page: &'static str,
+    heading: &'static str,
+    /// Texts of the program, and their replacements.
+    changes: &'static [(&'static str, &'static str)],
+}
 
-/// Gives the first saga program a step that can fail, a signal, and the test's paused clock.
-const SAGA_CHANGES: [(&str, &str); 3] = [
-    (
-        "// After any error from `?`, the step is retried.",
-        "tests::call_bank(&context).await?;",
-    ),
-    ("Shutdown::new(", "Shutdown::on(tests::signal(), "),
-    ("#[tokio::main]", ""),
-];
+/// Lets the test run `main` in its own runtime.
+const ASYNC_MAIN: (&str, &str) = ("#[tokio::main]", "");
+const SHARED_MAIN: (&str, &str) = ("#[tokio::main]\nasync fn", "\npub(super) async fn");
 
-const FALLBACK_PAGE: &str = "../../docs/degradation.md";
-
-/// Gives the program of a second service the test's servers, and secrets for the first service.
-const FALLBACK_CHANGES: [(&str, &str); 5] = [
-    (
-        "let client = reqwest::Client::new()",
-        "let client = tests::client_with_secret()",
-    ),
-    (
-        "reqwest::Client::new()",
-        "reqwest::Client::builder().no_proxy().build()?",
-    ),
-    (
-        r#"client.get("http://127.0.0.1:3000/rate")"#,
-        "tests::failing_request_with_secrets(&client).await",
-    ),
-    (
-        r#"http::Uri::from_static("http://127.0.0.1:3001/rate")"#,
-        "tests::second_uri()",
-    ),
-    ("#[tokio::main]", ""),
-];
-
-const SDK_PAGE: &str = "../../docs/functions.md";
-
-/// Gives the complete client an SDK that is slow or fails when a test asks for it.
-const SDK_CHANGES: [(&str, &str); 3] = [
-    (
-        "if item == 7 {",
-        "super::tests::reach_shop().await?; if item == 7 {",
-    ),
-    (
-        "Err(Error::Unavailable)",
-        "super::tests::reach_shop().await?; Err(Error::Unavailable)",
-    ),
-    ("#[tokio::main]", ""),
+const PROGRAMS: [Program; 11] = [
+    Program {
+        file: "stack.rs",
+        page: "docs/guide/1-stack.md",
+        heading: "## The program",
+        changes: &[ASYNC_MAIN],
+    },
+    Program {
+        file: "http-client.rs",
+        page: "docs/guide/2-http-client.md",
+        heading: "## The program",
+        changes: &[("Client::builder()", "Client::builder().no_proxy()")],
+    },
+    // The SDK is slow or fails when a test asks for it.
+    Program {
+        file: "sdk-client.rs",
+        page: "docs/guide/3-sdk.md",
+        heading: "## The program",
+        changes: &[
+            (
+                "if item == 7 {",
+                "super::tests::reach_shop().await?; if item == 7 {",
+            ),
+            ASYNC_MAIN,
+        ],
+    },
+    Program {
+        file: "shop.rs",
+        page: "docs/guide/5-payment.md",
+        heading: "## The shop",
+        changes: &[],
+    },
+    Program {
+        file: "three-behaviours.rs",
+        page: "docs/guide/6-outages.md",
+        heading: "## Three behaviours",
+        changes: &[],
+    },
+    Program {
+        file: "tonic-server.rs",
+        page: "docs/guide/8-tonic.md",
+        heading: "## The server",
+        changes: &[
+            (r#".add_service(health.grpc(&["shop.v1.Stock"]))"#, ""),
+            (
+                r#"TcpIncoming::bind("127.0.0.1:50051".parse()?)"#,
+                "super::tests::bind()",
+            ),
+            ("{Server, server::TcpIncoming}", "Server"),
+            (
+                "Shutdown::new(",
+                "Shutdown::on(super::tests::SIGNAL.notified(), ",
+            ),
+            SHARED_MAIN,
+        ],
+    },
+    Program {
+        file: "tonic-client.rs",
+        page: "docs/guide/8-tonic.md",
+        heading: "## The client",
+        changes: &[
+            (
+                r#"from_static("http://127.0.0.1:50051")"#,
+                "from_shared(super::tests::url())?",
+            ),
+            SHARED_MAIN,
+        ],
+    },
+    Program {
+        file: "smallest-server.rs",
+        page: "docs/servers.md",
+        heading: "## The smallest server",
+        changes: &[],
+    },
+    Program {
+        file: "failing-route.rs",
+        page: "docs/servers.md",
+        heading: "## Single layers",
+        changes: &[(r#""in stock""#, "http::StatusCode::INTERNAL_SERVER_ERROR")],
+    },
+    // The saga gets a step that can fail, and a signal.
+    Program {
+        file: "saga.rs",
+        page: "crates/saga/README.md",
+        heading: "# ",
+        changes: &[
+            (
+                "// After any error from `?`, the step is retried.",
+                "tests::call_bank(&context).await?;",
+            ),
+            ("Shutdown::new(", "Shutdown::on(tests::signal(), "),
+            ASYNC_MAIN,
+        ],
+    },
+    // The program gets the test's servers, and secrets for the first service.
+    Program {
+        file: "second-service.rs",
+        page: "docs/degradation.md",
+        heading: "### A second service",
+        changes: &[
+            (
+                "let client = reqwest::Client::new()",
+                "let client = tests::client_with_secret()",
+            ),
+            (
+                "reqwest::Client::new()",
+                "reqwest::Client::builder().no_proxy().build()?",
+            ),
+            (
+                r#"client.get("http://127.0.0.1:3000/rate")"#,
+                "tests::failing_request_with_secrets(&client).await",
+            ),
+            (
+                r#"http::Uri::from_static("http://127.0.0.1:3001/rate")"#,
+                "tests::second_uri()",
+            ),
+            ASYNC_MAIN,
+        ],
+    },
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -94,32 +181,27 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     }
-    let saga = changed_program(SAGA_PAGE, "# ", &SAGA_CHANGES)?;
-    fs::write(folder.join("saga.rs"), saga)?;
-    let fallback = changed_program(FALLBACK_PAGE, "### A second service", &FALLBACK_CHANGES)?;
-    fs::write(folder.join("second-service.rs"), fallback)?;
-    let client = changed_program(SDK_PAGE, "## A complete client", &SDK_CHANGES)?;
-    fs::write(folder.join("sdk-client.rs"), client)?;
+    for program in PROGRAMS {
+        fs::write(folder.join(program.file), changed_code(&program)?)?;
+    }
     Ok(())
 }
 
-/// Returns the code between `heading` and the next section, with `changes` applied.
-fn changed_program(
-    page: &str,
-    heading: &str,
-    changes: &[(&str, &str)],
-) -> Result<String, Box<dyn Error>> {
-    println!("cargo::rerun-if-changed={page}");
-    let text = fs::read_to_string(page)?;
-    let (_, rest) = text.split_once(heading).unwrap_or_default();
-    let mut program = code(rest.split("\n## ").next().unwrap_or_default());
-    for (old, new) in changes {
-        if !program.contains(old) {
+fn changed_code(program: &Program) -> Result<String, Box<dyn Error>> {
+    let Program { page, heading, .. } = program;
+    println!("cargo::rerun-if-changed=../../{page}");
+    let text = fs::read_to_string(format!("../../{page}"))?;
+    let (_, rest) = text
+        .split_once(heading)
+        .ok_or(format!("{page} has no heading {heading}"))?;
+    let mut changed = code(rest.split("\n## ").next().unwrap_or_default());
+    for (old, new) in program.changes {
+        if !changed.contains(old) {
             return Err(format!("{page} no longer contains {old}").into());
         }
-        program = program.replace(old, new);
+        changed = changed.replace(old, new);
     }
-    Ok(program)
+    Ok(changed)
 }
 
 /// Replaces all other lines with empty ones, so that the compiler reports the page's line numbers.

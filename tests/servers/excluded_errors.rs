@@ -1,4 +1,4 @@
-//! An error that a predicate excludes is a success for the breaker, as the first steps,
+//! An error that a predicate excludes is a success for the breaker, as the guide,
 //! `docs/breaker.md` and `docs/migrating.md` state.
 
 use std::future::ready;

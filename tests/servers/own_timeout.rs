@@ -1,4 +1,4 @@
-//! An app's own timeout around a client stack, as in the first steps and in `docs/breaker.md`.
+//! An app's own timeout around a client stack, as in `docs/breaker.md`.
 
 use std::io;
 use std::num::NonZeroU32;

@@ -101,16 +101,6 @@ mod scatter {
     include!("../../../examples/recipes/scatter.rs");
 }
 
-#[expect(
-    unreachable_pub,
-    reason = "the page's module stands in for another crate"
-)]
-mod sdk_client {
-    mod tests;
-
-    include!(concat!(env!("OUT_DIR"), "/sdk-client.rs"));
-}
-
 mod second_service {
     mod tests;
 
@@ -118,7 +108,7 @@ mod second_service {
 }
 
 mod bank;
-mod first_steps;
+mod guide;
 mod handlers;
 mod migrating;
 mod readme;

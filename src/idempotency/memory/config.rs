@@ -48,7 +48,7 @@ impl MemoryStoreConfig {
         pub const fn records(records: usize);
 
         /// How many bytes the store may hold: those of its records, and 576 for each key. Default:
-        /// 256 MiB, enough for the keys of 5 requests a second for a day. Range: from 576. See
+        /// 256 MiB, enough for about 466,000 keys without their records. Range: from 576. See
         /// [`MemoryStore`](super::MemoryStore#how-large) for other rates.
         ///
         /// If the limit is reached, the oldest records become tombstones. If none are left, the

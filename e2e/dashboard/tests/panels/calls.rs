@@ -284,7 +284,7 @@ async fn each_server_shows_its_failures_whichever_layers_it_has() -> TestResult 
 
 #[test]
 fn alert_of_the_guide_is_the_query_of_the_panel() {
-    let guide = include_str!("../../../../docs/monitoring.md");
+    let guide = include_str!("../../../../docs/guide/9-deploy.md");
     let (_, alert) = guide.split_once("```text\nsum by (name)").unwrap();
     let (alert, _) = alert.split_once("```").unwrap();
     let panel = include_str!("../../../../docs/dashboard.json")

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::promtool::{SCRAPE_SECONDS, evaluate};
 
 const DASHBOARD: &str = "../../docs/dashboard.json";
-const GUIDE: &str = "../../docs/monitoring.md";
+const GUIDE: &str = "../../docs/guide/9-deploy.md";
 
 /// Grafana uses four scrape intervals. Prometheus 3 needs 1 ms more to include the first scrape.
 const RATE_INTERVAL: &str = "60001ms";

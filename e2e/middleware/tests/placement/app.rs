@@ -60,7 +60,7 @@ where
     Router::new().route("/orders", handler).with_state(())
 }
 
-/// Returns an idempotency layer with the settings of the first steps.
+/// Returns an idempotency layer with the settings of the guide.
 pub fn keys() -> Keys {
     keys_with(IdempotencyConfig::at_most_once(), same_user)
 }

@@ -16,10 +16,7 @@ mod situations;
 mod choices {
     mod tests;
 
-    include!(concat!(
-        env!("OUT_DIR"),
-        "/outages-choose-what-happens-in-an-outage.rs"
-    ));
+    include!(concat!(env!("OUT_DIR"), "/three-behaviours.rs"));
 }
 
 mod own_loop {

@@ -3,16 +3,16 @@
 mod single_layers {
     mod tests;
 
-    include!(concat!(env!("OUT_DIR"), "/servers-single-layers.rs"));
+    include!(concat!(env!("OUT_DIR"), "/failing-route.rs"));
 }
 
-mod own_errors {
+mod smallest {
+    mod stand_ins;
     mod tests;
 
-    include!(concat!(
-        env!("OUT_DIR"),
-        "/servers-your-own-error-responses.rs"
-    ));
+    use stand_ins::{axum, tokio};
+
+    include!(concat!(env!("OUT_DIR"), "/smallest-server.rs"));
 }
 
 mod order {

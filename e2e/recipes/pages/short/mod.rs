@@ -8,15 +8,6 @@ mod plans {
     include!(concat!(env!("OUT_DIR"), "/limits-limits-by-plan.rs"));
 }
 
-mod route_timeout {
-    mod tests;
-
-    include!(concat!(
-        env!("OUT_DIR"),
-        "/servers-a-timeout-for-one-route.rs"
-    ));
-}
-
 mod token {
     mod tests;
 

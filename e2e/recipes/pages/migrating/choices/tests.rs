@@ -1,4 +1,4 @@
-//! Measures the tables of `docs/outages.md`. `--nocapture` shows them.
+//! Measures the tables of `docs/guide/6-outages.md`. `--nocapture` shows them.
 
 use reqwest_middleware::ClientWithMiddleware;
 use tokio::task::JoinSet;

@@ -7,7 +7,7 @@ async fn failing_handler_opens_the_circuit() {
     let app = app().unwrap();
     let mut statuses = Vec::new();
     for _ in 0..200 {
-        statuses.push(send(&app, request("/report")).await.status());
+        statuses.push(send(&app, request("/stock")).await.status());
         tokio::time::sleep(ms(20)).await;
     }
     assert_eq!(statuses[0], 500);

@@ -1,0 +1,99 @@
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use axum::{Router, body::Body, response::IntoResponse as _, response::Response};
+use futures::stream;
+use http::StatusCode;
+use tokio::net::TcpSocket;
+use tokio::time::sleep;
+
+use super::{Bank, Payment, main};
+use crate::guide::log::Log;
+use crate::ms;
+use crate::short::{serve_locally, skip};
+
+/// Returns the page's client, and the number of requests that its bank has got.
+async fn bank<R, F>(respond: R) -> (Bank, Arc<AtomicU32>)
+where
+    R: Fn(u32) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = Response> + Send + 'static,
+{
+    let requests = Arc::new(AtomicU32::new(0));
+    let counter = Arc::clone(&requests);
+    let app = Router::new().fallback(move || respond(counter.fetch_add(1, Relaxed)));
+    (Bank::new(serve_locally(app).await).unwrap(), requests)
+}
+
+fn cut_body() -> Response {
+    let chunks = stream::iter([Ok("1."), Err("cut")]);
+    Body::from_stream(chunks).into_response()
+}
+
+#[tokio::test]
+async fn read_survives_an_error_and_a_cut_body() {
+    let (bank, _) = bank(async |request| match request {
+        0 => StatusCode::BAD_GATEWAY.into_response(),
+        1 => cut_body(),
+        _ => "1.08".into_response(),
+    })
+    .await;
+    assert_eq!(bank.rate().await.unwrap().as_deref(), Some("1.08"));
+}
+
+#[tokio::test]
+async fn read_has_no_rate_in_an_outage_and_logs_it() {
+    let (log, _default) = Log::capture("mainstay=info");
+    let (bank, requests) = bank(async |_| StatusCode::BAD_GATEWAY.into_response()).await;
+    assert_eq!(bank.rate().await.unwrap(), None);
+    assert_eq!(requests.load(Relaxed), 3);
+    assert_eq!(log.count("a call failed in all its attempts"), 1);
+}
+
+#[tokio::test]
+async fn read_returns_a_404_as_an_error() {
+    let (bank, _) = bank(async |_| StatusCode::NOT_FOUND.into_response()).await;
+    let error = bank.rate().await.unwrap_err();
+    assert_eq!(error.inner().unwrap().status(), Some(StatusCode::NOT_FOUND));
+}
+
+#[tokio::test]
+async fn payment_is_sent_once_and_is_unknown_without_proof() {
+    let (bank, requests) = bank(async |request| match request {
+        0 => StatusCode::CREATED.into_response(),
+        1 => StatusCode::PAYMENT_REQUIRED.into_response(),
+        2 => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
+        3 => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+        _ => cut_body(),
+    })
+    .await;
+    assert_eq!(bank.pay(500).await, Payment::Paid);
+    assert_eq!(bank.pay(500).await, Payment::Declined);
+    for _ in 0..3 {
+        assert_eq!(bank.pay(500).await, Payment::Unknown);
+    }
+    assert_eq!(requests.load(Relaxed), 5);
+}
+
+#[tokio::test]
+async fn payment_that_times_out_is_unknown() {
+    let (bank, requests) = bank(|_| std::future::pending()).await;
+    let hang = async {
+        while requests.load(Relaxed) == 0 {
+            sleep(ms(1)).await;
+        }
+        skip(ms(5001)).await;
+    };
+    assert_eq!(tokio::join!(bank.pay(500), hang).0, Payment::Unknown);
+    assert_eq!(requests.load(Relaxed), 1);
+}
+
+#[tokio::test]
+async fn closed_port_gives_no_rate_and_an_unsent_payment() {
+    // The page's `main` has a fixed port.
+    _ = main;
+    let closed = TcpSocket::new_v4().unwrap();
+    closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let bank = Bank::new(format!("http://{}", closed.local_addr().unwrap())).unwrap();
+    assert_eq!(bank.rate().await.unwrap(), None);
+    assert_eq!(bank.pay(500).await, Payment::NotSent);
+}
