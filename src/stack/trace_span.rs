@@ -27,7 +27,7 @@ impl<Respond, Trace, Deadline, Rate, Bulkhead, Timeout, Around, Last, Body>
     /// ```
     ///
     /// The span has the level error, so it stays enabled if you log only warnings. **A filter that
-    /// names only your own crates turns it off:** write `shop=info,mainstay=error` or
+    /// names only your own crates turns it off:** write `shop=info,mainstay=info` or
     /// `warn,shop=info` instead of `shop=info`.
     ///
     /// The span also covers all layers of [`around_handler`](Self::around_handler), and the

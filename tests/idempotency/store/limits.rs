@@ -268,6 +268,29 @@ async fn debug_output_contains_no_stored_data() {
     );
 }
 
+/// The slots of removed keys can make a map grow earlier. With 2,200 keys, it has just grown.
+#[test]
+fn key_uses_at_most_half_more_while_others_expire() {
+    for keys in [1000_u32, 2200] {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_time().start_paused(true).build().unwrap();
+        let _entered = runtime.enter();
+        let store = memory(100_000, 1 << 30);
+        let info = allocation_counter::measure(|| {
+            runtime.block_on(async {
+                for key in 0..8 * u64::from(keys) {
+                    done(&store, key, 10).await;
+                    tokio::time::advance(RETENTION / keys).await;
+                }
+            });
+        });
+        let counted = store.snapshot().bytes();
+        let taken = usize::try_from(info.bytes_current).unwrap();
+        println!("{keys} keys: {taken} bytes, counted as {counted}");
+        assert!(taken <= size_limit(counted * 3 / 2));
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn key_uses_no_more_memory_than_is_counted() {
     const RECORD: usize = 10;

@@ -45,6 +45,7 @@ mod sdk_client {
 }
 
 mod axum_service {
+    mod event_stream;
     mod order_of_layers;
     mod orders;
     mod own_errors;

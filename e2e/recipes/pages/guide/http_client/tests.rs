@@ -1,11 +1,7 @@
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-
 use axum::{Router, body::Body, response::IntoResponse as _, response::Response};
 use futures::stream;
 use http::StatusCode;
-use tokio::net::TcpSocket;
-use tokio::time::sleep;
+use tokio::{net::TcpSocket, sync::watch};
 
 use super::{Bank, Payment, main};
 use crate::guide::log::Log;
@@ -13,14 +9,17 @@ use crate::ms;
 use crate::short::{serve_locally, skip};
 
 /// Returns the page's client, and the number of requests that its bank has got.
-async fn bank<R, F>(respond: R) -> (Bank, Arc<AtomicU32>)
+async fn bank<R, F>(respond: R) -> (Bank, watch::Receiver<u32>)
 where
     R: Fn(u32) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Response> + Send + 'static,
 {
-    let requests = Arc::new(AtomicU32::new(0));
-    let counter = Arc::clone(&requests);
-    let app = Router::new().fallback(move || respond(counter.fetch_add(1, Relaxed)));
+    let (counter, requests) = watch::channel(0);
+    let app = Router::new().fallback(move || {
+        let earlier = *counter.borrow();
+        counter.send_replace(earlier + 1);
+        respond(earlier)
+    });
     (Bank::new(serve_locally(app).await).unwrap(), requests)
 }
 
@@ -45,7 +44,7 @@ async fn read_has_no_rate_in_an_outage_and_logs_it() {
     let (log, _default) = Log::capture("mainstay=info");
     let (bank, requests) = bank(async |_| StatusCode::BAD_GATEWAY.into_response()).await;
     assert_eq!(bank.rate().await.unwrap(), None);
-    assert_eq!(requests.load(Relaxed), 3);
+    assert_eq!(*requests.borrow(), 3);
     assert_eq!(log.count("a call failed in all its attempts"), 1);
 }
 
@@ -71,20 +70,18 @@ async fn payment_is_sent_once_and_is_unknown_without_proof() {
     for _ in 0..3 {
         assert_eq!(bank.pay(500).await, Payment::Unknown);
     }
-    assert_eq!(requests.load(Relaxed), 5);
+    assert_eq!(*requests.borrow(), 5);
 }
 
 #[tokio::test]
 async fn payment_that_times_out_is_unknown() {
     let (bank, requests) = bank(|_| std::future::pending()).await;
     let hang = async {
-        while requests.load(Relaxed) == 0 {
-            sleep(ms(1)).await;
-        }
+        requests.clone().wait_for(|count| *count > 0).await.unwrap();
         skip(ms(5001)).await;
     };
     assert_eq!(tokio::join!(bank.pay(500), hang).0, Payment::Unknown);
-    assert_eq!(requests.load(Relaxed), 1);
+    assert_eq!(*requests.borrow(), 1);
 }
 
 #[tokio::test]

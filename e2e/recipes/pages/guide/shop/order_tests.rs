@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use axum::{Router, routing::post};
+use axum::{Router, middleware::map_response, routing::post};
 use http::Request;
 use mainstay::http::route;
 use mainstay::idempotency::{IdempotencyConfig, IdempotencyLayer, MemoryStore};
 use mainstay::stack::Stack;
 
-use super::{Shop, User, order, reqwest, scope};
+use super::{Shop, User, order, release_invalid, reqwest, scope};
 use crate::bank::{Bank, Reply};
 use crate::handlers::send;
 
@@ -32,7 +32,8 @@ impl Till {
         });
         let config = IdempotencyConfig::at_least_once();
         let keys = IdempotencyLayer::http("shop", config, MemoryStore::default()).unwrap();
-        let orders = post(order).route_layer(route(keys.scope(scope)));
+        let orders = post(order).route_layer(map_response(release_invalid));
+        let orders = orders.route_layer(route(keys.scope(scope)));
         let app = Router::new().route("/", orders);
         let app = app.with_state(Arc::clone(&shop));
         Self { app, shop, bank }

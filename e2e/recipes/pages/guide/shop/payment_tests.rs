@@ -41,6 +41,21 @@ async fn retry_after_a_lost_response_completes_the_order() {
 }
 
 #[tokio::test]
+async fn body_that_an_extractor_rejects_blocks_no_charged_order() {
+    let (app, bank) = shop(Reply::Lost).await;
+    assert_eq!(buy(&app, "tea").await, 503);
+
+    bank.set(Reply::Sent);
+    let request = Request::post("/orders")
+        .header("idempotency-key", "order-7")
+        .header("authorization", TOKEN);
+    let not_utf8 = request.body(Body::from(vec![0xff])).unwrap();
+    assert_eq!(send(&app, not_utf8).await.status(), 400);
+    assert_eq!(buy(&app, "tea").await, 201);
+    assert_eq!(bank.charges(), [TEA]);
+}
+
+#[tokio::test]
 async fn paid_order_is_not_charged_after_both_keys_expire() {
     let (app, bank) = shop(Reply::Sent).await;
     assert_eq!(buy(&app, "tea").await, 201);

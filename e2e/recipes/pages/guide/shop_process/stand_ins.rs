@@ -4,7 +4,7 @@ pub(super) mod axum {
     use ::axum::serve::Serve;
     use ::tokio::net::TcpListener;
 
-    pub(crate) use ::axum::{BoxError, Json, Router, extract, http, middleware};
+    pub(crate) use ::axum::{BoxError, Json, Router, extract, http, middleware, response};
 
     pub(crate) mod routing {
         use ::axum::handler::Handler;
