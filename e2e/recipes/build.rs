@@ -57,7 +57,7 @@ const PROGRAMS: [Program; 11] = [
         heading: "## The program",
         changes: &[("Client::builder()", "Client::builder().no_proxy()")],
     },
-    // The SDK is slow or fails when a test asks for it.
+    // The SDK is slow or fails when a test asks for it, and keeps a ledger.
     Program {
         file: "sdk-client.rs",
         page: "docs/guide/3-sdk.md",
@@ -65,8 +65,14 @@ const PROGRAMS: [Program; 11] = [
         changes: &[
             (
                 "if item == 7 {",
-                "super::tests::reach_shop().await?; if item == 7 {",
+                "super::supplier::read().await?; if item == 7 {",
             ),
+            (
+                "7 => Ok(()),",
+                "7 => super::supplier::buy(reference).await,",
+            ),
+            ("_reference", "reference"),
+            ("    Ok(false)\n", "super::supplier::has(reference).await\n"),
             ASYNC_MAIN,
         ],
     },

@@ -39,6 +39,7 @@ mod http_client {
     reason = "the page's module stands in for another crate"
 )]
 mod sdk_client {
+    mod supplier;
     mod tests;
 
     include!(concat!(env!("OUT_DIR"), "/sdk-client.rs"));

@@ -15,10 +15,10 @@ async fn shuts_down(path: &str, limit: u64) -> bool {
     let events = stream::pending::<Result<Event, Infallible>>;
     let endless = async move || Sse::new(events());
     let stopping = async move |Extension::<Stop>(stop)| Sse::new(events().take_until(stop));
-    let routes = Router::new()
+    let streams = Router::new()
         .route("/endless", get(endless))
         .route("/stopping", get(stopping));
-    let router = protect(routes, CorsLayer::new()).unwrap();
+    let router = protect(streams, CorsLayer::new()).unwrap();
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}{path}", listener.local_addr().unwrap());

@@ -1,129 +1,129 @@
-//! `build.rs` makes each call of the page's SDK begin with [`reach_shop`].
-
-use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay::breaker::BreakerConfig;
-use mainstay::stack::Stack;
-use tokio::time::{Instant, sleep};
+use mainstay::stack::{Outage as _, Stack};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::{Purchase, Shop, ShopError, sdk};
+use super::supplier::{Fault, LEDGER, READS, WRITES};
+use super::{Shop, State, sdk};
 use crate::guide::PRINTED;
 use crate::ms;
 
-#[derive(Clone, Copy, Debug)]
-enum Fault {
-    Hangs,
-    IsUnavailable,
+fn shop() -> Shop {
+    Shop::new(sdk::Client).unwrap()
 }
 
-thread_local! {
-    /// The faults of the next attempts.
-    static FAULTS: RefCell<VecDeque<Fault>> = RefCell::default();
-}
-
-pub(super) async fn reach_shop() -> Result<(), sdk::Error> {
-    match FAULTS.with_borrow_mut(VecDeque::pop_front) {
-        None => Ok(()),
-        Some(Fault::Hangs) => std::future::pending().await,
-        Some(Fault::IsUnavailable) => Err(sdk::Error::Unavailable),
-    }
-}
-
-fn fail(fault: Fault, attempts: usize) {
-    FAULTS.set(vec![fault; attempts].into());
+fn repeated(fault: Fault, attempts: usize) -> VecDeque<Fault> {
+    vec![fault; attempts].into()
 }
 
 #[tokio::test(start_paused = true)]
 async fn program_reads_the_price_and_buys() {
     super::main().await.unwrap();
-    assert_eq!(PRINTED.take(), ["the price is 250", "bought"]);
+    assert_eq!(PRINTED.take(), ["the price is 250", "Bought"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn read_survives_two_faults() {
     for fault in [Fault::Hangs, Fault::IsUnavailable] {
-        fail(fault, 2);
-        assert_eq!(Shop::new(sdk::Client).unwrap().price(7).await.unwrap(), 250);
+        READS.set(repeated(fault, 2));
+        assert_eq!(shop().price(7).await.unwrap(), 250);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn outage_gives_the_last_price_or_an_error() {
+async fn read_reports_an_outage_after_three_attempts() {
     for (fault, seconds) in [(Fault::Hangs, 6), (Fault::IsUnavailable, 0)] {
-        let shop = Shop::new(sdk::Client).unwrap();
-        shop.price(7).await.unwrap();
-        fail(fault, 6);
+        READS.set(repeated(fault, 4));
         let start = Instant::now();
-        assert_eq!(shop.price(7).await.unwrap(), 250);
+        assert!(shop().price(7).await.outage().is_some());
         assert_eq!(start.elapsed().as_secs(), seconds);
-        match (fault, shop.price(8).await.unwrap_err()) {
-            (Fault::Hangs, ShopError::Rejected(rejection)) => assert!(rejection.is_timeout()),
-            (Fault::IsUnavailable, ShopError::Sdk(sdk::Error::Unavailable)) => {}
-            other => panic!("{other:?}"),
-        }
+        assert_eq!(READS.take().len(), 1);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn unknown_item_opens_no_circuit() {
-    let shop = Shop::new(sdk::Client).unwrap();
-    for _ in 0..100 {
+async fn declined_calls_open_no_circuit() {
+    let shop = shop();
+    for order in 0..100 {
         let error = shop.price(8).await.unwrap_err();
-        assert!(matches!(error, ShopError::Sdk(sdk::Error::NotFound)));
+        assert!(matches!(error.inner(), Some(sdk::Error::Declined)));
+        assert_eq!(shop.buy(&order.to_string(), 8).await, State::Declined);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_runs_once_and_shows_whether_it_may_have_run() {
-    let shop = Shop::new(sdk::Client).unwrap();
+async fn purchase_is_pending_unless_it_has_provably_not_run() {
+    let shop = shop();
     for fault in [Fault::Hangs, Fault::IsUnavailable] {
-        fail(fault, 2);
-        assert!(matches!(shop.buy(7).await, Purchase::Unknown(_)));
-        assert_eq!(FAULTS.with_borrow(VecDeque::len), 1);
+        WRITES.set(repeated(fault, 2));
+        let state = shop.buy(&format!("{fault:?}"), 7).await;
+        assert!(matches!(state, State::Pending { .. }));
+        assert_eq!(WRITES.with_borrow(VecDeque::len), 1);
     }
-    shop.stack.handle().breaker().unwrap().force_open();
-    assert!(matches!(shop.buy(7).await, Purchase::NotBought(_)));
-    assert_eq!(FAULTS.with_borrow(VecDeque::len), 1);
+    assert_eq!(shop.buy("limited", 9).await, State::Unsent);
+    shop.writes.handle().breaker().unwrap().force_open();
+    assert_eq!(shop.buy("rejected", 7).await, State::Unsent);
+    assert_eq!(WRITES.with_borrow(VecDeque::len), 1);
 }
 
+/// The caller leaves after half a second, and repeats its request twice.
 #[tokio::test(start_paused = true)]
-async fn declined_card_is_final_and_opens_no_circuit() {
-    let shop = Shop::new(sdk::Client).unwrap();
-    for _ in 0..100 {
-        let purchase = shop.buy(8).await;
-        assert!(matches!(
-            purchase,
-            Purchase::NotBought(ShopError::Sdk(sdk::Error::Declined))
-        ));
+async fn each_purchase_is_booked_once_after_any_two_faults() {
+    let faults = [
+        Fault::Hangs,
+        Fault::IsUnavailable,
+        Fault::FailsAfterTheEffect,
+        Fault::Takes(ms(1000)),
+        Fault::Takes(ms(10_000)),
+        Fault::Takes(ms(599_900)),
+    ];
+    for (first, second) in faults
+        .iter()
+        .flat_map(|first| faults.map(|it| (*first, it)))
+    {
+        WRITES.set([first, second].into());
+        READS.set(repeated(Fault::Takes(ms(1900)), 1000));
+        let shop = Arc::new(shop());
+        let settling = tokio::spawn(Arc::clone(&shop).keep_settling());
+        for _ in 0..3 {
+            _ = timeout(ms(500), shop.buy("order-7", 7)).await;
+        }
+        sleep(Duration::from_mins(40)).await;
+        settling.abort();
+        let state = shop.purchases.lock().unwrap()["order-7"].state;
+        assert_eq!(state, State::Bought, "{first:?}, {second:?}");
+        assert_eq!(LEDGER.take(), ["order-7"], "{first:?}, {second:?}");
     }
 }
 
 /// Buys 50 times a second in an outage of 100 s. Returns the purchases that may have run.
-async fn unknown_purchases(shop: &Shop) -> usize {
-    fail(Fault::IsUnavailable, 5000);
-    let mut unknown = 0;
-    for _ in 0..5000 {
-        unknown += usize::from(matches!(shop.buy(7).await, Purchase::Unknown(_)));
+async fn pending_purchases(shop: &Shop) -> usize {
+    WRITES.set(repeated(Fault::IsUnavailable, 5000));
+    let mut pending = 0;
+    for order in 0..5000 {
+        let state = shop.buy(&order.to_string(), 7).await;
+        pending += usize::from(matches!(state, State::Pending { .. }));
         sleep(ms(20)).await;
     }
-    unknown
+    pending
 }
 
 #[tokio::test(start_paused = true)]
 async fn open_default_circuit_sends_a_few_payments_a_second() {
-    let unknown = unknown_purchases(&Shop::new(sdk::Client).unwrap()).await;
-    assert!((200..500).contains(&unknown), "{unknown}");
+    let pending = pending_purchases(&shop()).await;
+    assert!((200..500).contains(&pending), "{pending}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn textbook_circuit_sends_one_payment_in_30_seconds() {
     let line = ".breaker(BreakerConfig::textbook(Duration::from_secs(30)).consecutive_failures(5))";
     assert!(include_str!("../../../../../docs/guide/3-sdk.md").contains(line));
-    let stack = Stack::plain_client("shop")
+    let stack = Stack::plain_client("supplier-writes")
         .breaker(BreakerConfig::textbook(Duration::from_secs(30)).consecutive_failures(5));
-    let mut shop = Shop::new(sdk::Client).unwrap();
-    shop.stack = stack.build().unwrap().into();
-    assert_eq!(unknown_purchases(&shop).await, 5 + 3);
+    let mut shop = shop();
+    shop.writes = stack.build().unwrap().into();
+    assert_eq!(pending_purchases(&shop).await, 5 + 3);
 }
