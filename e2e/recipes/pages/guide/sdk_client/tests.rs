@@ -99,6 +99,19 @@ async fn each_purchase_is_booked_once_after_any_two_faults() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn loop_sends_at_most_16_purchases_a_second() {
+    let shop = Arc::new(shop());
+    shop.writes.handle().breaker().unwrap().force_open();
+    for order in 0..1000 {
+        shop.buy(&order.to_string(), 7).await;
+    }
+    shop.writes.handle().breaker().unwrap().reset();
+    tokio::spawn(shop.keep_settling());
+    sleep(ms(9500)).await;
+    assert_eq!(LEDGER.take().len(), 160);
+}
+
 /// Buys 50 times a second in an outage of 100 s. Returns the purchases that may have run.
 async fn pending_purchases(shop: &Shop) -> usize {
     WRITES.set(repeated(Fault::IsUnavailable, 5000));
