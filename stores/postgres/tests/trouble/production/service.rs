@@ -30,7 +30,7 @@ async fn serve(address: &str, url: &str, app_pool: Pool) -> Result<(), BoxError>
     let app = Router::new()
         .route("/charges", post(charge))
         .with_state(app_pool)
-        .route_layer(route(keys)) // a duplicate skips the layers added before it
+        .route_layer(route(keys)) // a duplicate skips the layers inside it
         .route_layer(map_request(authenticate))
         .layer(stack)
         .layer(DrainBodyLayer::new()); // must stay the outermost layer
