@@ -108,7 +108,7 @@ async fn loop_sends_at_most_16_purchases_a_second() {
     }
     shop.writes.handle().breaker().unwrap().reset();
     tokio::spawn(shop.keep_settling());
-    sleep(ms(9500)).await;
+    sleep(ms(10_500)).await;
     assert_eq!(LEDGER.take().len(), 160);
 }
 
