@@ -12,6 +12,7 @@ pub(crate) enum Stream {
     Periods,
     Results,
     Workers,
+    LongFaults,
 }
 
 impl Stream {
