@@ -14,13 +14,6 @@ use super::{Fixture, Received, eventually, quick, support};
 
 const HOUR: Duration = Duration::from_hours(1);
 
-/// Runs statements on the tables of the fixture, in one transaction.
-async fn execute(fixture: &Fixture, sql: &str) {
-    let sql = format!("SET LOCAL search_path = {}; {sql}", fixture.schema);
-    let client = fixture.pool.get().await.unwrap();
-    client.batch_execute(&sql).await.unwrap();
-}
-
 /// A relay that doubled its pause after each 1,000 arrivals would need minutes.
 #[tokio::test]
 async fn arrivals_of_a_blocked_key_do_not_delay_other_keys() {
@@ -70,7 +63,7 @@ async fn claim_reads_few_arrivals_whatever_the_statistics_are() {
             INSERT INTO named_outbox_arrivals (key)
                 SELECT 'mine/k' FROM generate_series(1, {BACKLOG})"
         );
-        execute(&fixture, &backlog).await;
+        fixture.execute(&backlog).await;
         let tables = Tables::new(&fixture.schema, "").unwrap();
         let database = Database::new(fixture.outbox_pool.clone()).tables(tables);
         let outbox = Outbox::named(&database, "mine").unwrap();
@@ -106,7 +99,7 @@ async fn claim_may_scan_by_ctid_whatever_the_server_sets() {
         CREATE TRIGGER require_tid_scans AFTER DELETE ON named_outbox_arrivals
             EXECUTE FUNCTION require_tid_scans();
         SELECT stage('mine', 't', 'k', '')";
-    execute(&fixture, require_tid_scans).await;
+    fixture.execute(require_tid_scans).await;
     let mut server = support::config(fixture.postgres.server.address());
     server.options("-c enable_tidscan=off");
     let pool = Pool::builder(Manager::new(server, NoTls)).build().unwrap();
@@ -140,7 +133,7 @@ async fn thousands_of_simultaneous_results_are_all_recorded() {
             "SELECT stage(NULL, (n <= {failures})::text, NULL, '')
             FROM generate_series(1, {count}) n; {LIMIT_UPDATES}"
         );
-        execute(&fixture, &stage).await;
+        fixture.execute(&stage).await;
         let config = quick().lease(HOUR).base_delay(HOUR).max_delay(HOUR);
         let config = config.concurrency(NonZeroUsize::new(count).unwrap());
         let received = Received::default();

@@ -3,6 +3,7 @@
 mod attempt_limits;
 mod backlog;
 mod backoff;
+mod claim_size;
 mod committed;
 mod cost;
 mod crashes;
@@ -12,6 +13,7 @@ mod isolation;
 mod order;
 mod outages;
 mod relays;
+mod requested_delays;
 mod set_aside;
 mod slow;
 #[path = "../support/mod.rs"]
@@ -81,6 +83,13 @@ impl Fixture {
             self.outbox.stage(&transaction, message).await.unwrap();
         }
         transaction.commit().await.unwrap();
+    }
+
+    /// Runs statements on the tables of the outbox, in one transaction.
+    async fn execute(&self, sql: &str) {
+        let sql = format!("SET LOCAL search_path = {}; {sql}", self.schema);
+        let client = self.pool.get().await.unwrap();
+        client.batch_execute(&sql).await.unwrap();
     }
 
     /// Ends the only relay as a crash does, and waits until the server has run its statements.

@@ -1,0 +1,188 @@
+//! Decides on the size of a relay's claims. A claim that is too large for its time limit would
+//! otherwise be sent again forever.
+//!
+//! # Invariants
+//! - L1: consecutive timeouts lead to the smallest claim: one key, without a large payload.
+//! - L2: only a claim of that many bytes raises the limit of bytes. The large messages stay locked
+//!   for a moment after a timeout, and the small ones behind them prove nothing about the link.
+//! - L3: reduced limits end by themselves, with any number of claims.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The most keys of a claim. One statement records as many results.
+const KEYS_MAX: usize = 1024;
+/// No further message of a key is claimed after this many bytes.
+const KEY_BYTES_MAX: usize = 64 * 1024;
+/// A larger payload is read by a statement of its own, so that it cannot make a claim time out.
+const INLINE_PAYLOAD_MAX: usize = 256 * 1024;
+/// The bytes after a first timeout. With the default time limit, they need a link of 0.3 MB/s.
+const REDUCED_BYTES_MAX: usize = 1024 * 1024;
+const REDUCED_BYTES_MIN: usize = 16 * 1024;
+/// Each timeout stops a relay for the whole time limit, so it divides the limits by more than two.
+const DIVISOR: usize = 4;
+/// The duration of reduced limits, in time limits. A link that stays slow then costs a relay about
+/// a tenth of its time.
+const REDUCED_FOR: u32 = 12;
+
+/// The limits of one claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct ClaimSize {
+    pub(super) keys: usize,
+    /// No further key is claimed after this many bytes. The server then reads each message twice,
+    /// so there is no such limit before a timeout.
+    pub(super) bytes: Option<usize>,
+}
+
+impl ClaimSize {
+    /// Returns the bytes after which no further message of a key is claimed.
+    pub(super) fn bytes_of_key(self) -> usize {
+        self.unless_smallest(KEY_BYTES_MAX)
+    }
+
+    /// Returns the size of the largest payload that the claim itself reads.
+    pub(super) fn largest_payload(self) -> usize {
+        self.unless_smallest(INLINE_PAYLOAD_MAX)
+    }
+
+    /// The first key is always claimed, so the last step must make that key smaller too.
+    fn unless_smallest(self, usual: usize) -> usize {
+        match self.bytes {
+            Some(REDUCED_BYTES_MIN) => REDUCED_BYTES_MIN,
+            _ => usual,
+        }
+    }
+}
+
+/// The limits of a relay's claims.
+#[derive(Debug)]
+pub(super) struct ClaimLimit {
+    /// A claim within this time could have been twice as large, with time left for its commit.
+    quick: Duration,
+    reduced_for: Duration,
+    reduced: Option<Reduced>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Reduced {
+    keys: usize,
+    bytes: usize,
+    since: Instant,
+}
+
+impl ClaimLimit {
+    pub(super) fn new(time_limit: Duration, poll_interval: Duration) -> Self {
+        let reduced_for = time_limit.saturating_mul(REDUCED_FOR);
+        Self {
+            quick: time_limit.checked_div(4).unwrap_or_default(),
+            // A relay pauses for that interval after the timeout.
+            reduced_for: reduced_for.saturating_add(poll_interval),
+            reduced: None,
+        }
+    }
+
+    /// Returns the size of the next claim, for a relay with `free` slots.
+    pub(super) fn next(&mut self, free: usize, now: Instant) -> ClaimSize {
+        self.reduced
+            .take_if(|it| now.saturating_duration_since(it.since) >= self.reduced_for);
+        let keys = free.min(KEYS_MAX);
+        ClaimSize {
+            keys: self.reduced.map_or(keys, |it| it.keys.min(keys)),
+            bytes: self.reduced.map(|it| it.bytes),
+        }
+    }
+
+    /// Records that a claim of `size` has exceeded its time limit.
+    pub(super) fn timed_out(&mut self, size: ClaimSize, now: Instant) {
+        let bytes = size.bytes.unwrap_or(usize::MAX).div_ceil(DIVISOR);
+        self.reduced = Some(Reduced {
+            keys: size.keys.div_ceil(DIVISOR),
+            bytes: bytes.clamp(REDUCED_BYTES_MIN, REDUCED_BYTES_MAX),
+            since: now,
+        });
+    }
+
+    /// Records that a claim has read `keys` and `bytes`, and `took` this long.
+    pub(super) fn succeeded(&mut self, keys: usize, bytes: usize, took: Duration) {
+        if let Some(reduced) = &mut self.reduced
+            && took < self.quick
+        {
+            reduced.keys = reduced.keys.max(keys.saturating_mul(2));
+            reduced.bytes = reduced.bytes.max(bytes.saturating_mul(2));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Returns the limit of a relay with default settings after consecutive timeouts.
+    fn after_timeouts(count: usize, slots: usize, now: Instant) -> ClaimLimit {
+        let mut limit = ClaimLimit::new(5 * SECOND, SECOND / 2);
+        for _ in 0..count {
+            let size = limit.next(slots, now);
+            limit.timed_out(size, now);
+        }
+        limit
+    }
+
+    #[test]
+    fn first_claim_has_at_most_1024_keys() {
+        let now = Instant::now();
+        for (free, keys) in [(1, 1), (1024, 1024), (1025, 1024), (usize::MAX, 1024)] {
+            let size = after_timeouts(0, free, now).next(free, now);
+            assert_eq!(size, ClaimSize { keys, bytes: None });
+        }
+    }
+
+    #[test]
+    fn timeouts_lead_to_the_smallest_claim_l1() {
+        let now = Instant::now();
+        for (slots, timeouts) in [(1, 4), (32, 4), (usize::MAX, 5), (32, 100)] {
+            let size = after_timeouts(timeouts, slots, now).next(slots, now);
+            assert_eq!(size.keys, 1);
+            assert_eq!([size.bytes_of_key(), size.largest_payload()], [16_384; 2]);
+        }
+        let size = after_timeouts(3, 32, now).next(32, now);
+        assert_eq!(size.largest_payload(), INLINE_PAYLOAD_MAX);
+    }
+
+    #[test]
+    fn only_a_quick_and_full_claim_raises_a_limit_l2() {
+        const MIB: usize = 1024 * 1024;
+        let now = Instant::now();
+        for (keys, bytes, took, expected) in [
+            (0, 0, Duration::ZERO, (8, MIB)),
+            (8, 800, Duration::ZERO, (16, MIB)),
+            (4, MIB, SECOND, (8, 2 * MIB)),
+            (8, MIB, 2 * SECOND, (8, MIB)),
+        ] {
+            let mut limit = after_timeouts(1, 32, now);
+            limit.succeeded(keys, bytes, took);
+            let size = limit.next(32, now);
+            assert_eq!((size.keys, size.bytes.unwrap()), expected);
+        }
+    }
+
+    #[test]
+    fn reduced_limits_end_after_a_minute_l3() {
+        let now = Instant::now();
+        let mut limit = after_timeouts(9, 32, now);
+        assert_eq!(limit.next(32, now + 60 * SECOND).keys, 1);
+        let size = limit.next(32, now + 61 * SECOND);
+        assert_eq!((size.keys, size.bytes), (32, None));
+    }
+
+    #[test]
+    fn reduced_limits_outlast_a_long_poll_interval() {
+        let (now, day) = (Instant::now(), Duration::from_hours(24));
+        let mut limit = ClaimLimit::new(SECOND, day);
+        let size = limit.next(32, now);
+        limit.timed_out(size, now);
+        assert_eq!(limit.next(32, now + day + SECOND).keys, 8);
+    }
+}

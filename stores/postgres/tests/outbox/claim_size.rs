@@ -1,0 +1,115 @@
+//! A claim is bounded, and shrinks until it fits into its time limit.
+
+use std::future::pending;
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+use mainstay_postgres::outbox::{Message, Outbox};
+use mainstay_postgres::{Database, Tables};
+use mainstay_store_tests::Proxy;
+
+use super::{Fixture, Received, eventually, quick, support};
+
+const MS: Duration = Duration::from_millis(1);
+const HOUR: Duration = Duration::from_hours(1);
+
+/// Returns the fixture's outbox behind a proxy, whose delay applies to each 16 KiB.
+async fn behind_proxy(fixture: &Fixture, time_limit: Duration) -> (Outbox, Proxy) {
+    let proxy = Proxy::new(fixture.postgres.server.address()).await;
+    let database = Database::new(support::pool(proxy.address(), 8))
+        .tables(Tables::new(&fixture.schema, "").unwrap())
+        .time_limit(time_limit);
+    (Outbox::new(&database), proxy)
+}
+
+/// Stages `count` messages of `bytes` each, in `keys` keys.
+async fn stage(fixture: &Fixture, topic: &str, count: u32, keys: u32, bytes: u32) {
+    let stage = format!(
+        "SELECT stage(NULL, '{topic}', '{topic}' || n % {keys}, repeat('a', {bytes})::bytea)
+        FROM generate_series(1, {count}) n"
+    );
+    fixture.execute(&stage).await;
+}
+
+/// Small messages keep arriving. Their quick claims must not bring the large claim back.
+#[tokio::test]
+async fn backlog_passes_a_link_that_is_too_slow_for_one_claim() {
+    for (relays, slots, count, keys, bytes) in [(1, 32, 12, 12, 250_000), (2, 2000, 800, 50, 4000)]
+    {
+        let fixture = Fixture::new().await;
+        stage(&fixture, "large", count, keys, bytes).await;
+        let (outbox, link) = behind_proxy(&fixture, 500 * MS).await;
+        link.delay(4 * MS);
+        let config = quick().concurrency(NonZeroUsize::new(slots).unwrap());
+        for _ in 0..relays {
+            Received::default().accepting(&outbox, config.clone());
+        }
+        eventually(async || {
+            stage(&fixture, "small", 1, 1, 10).await;
+            let waiting = "topic = 'large' AND state <> 1";
+            fixture.count("messages", waiting).await == 0
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn message_too_large_for_the_link_blocks_only_its_key() {
+    let fixture = Fixture::new().await;
+    stage(&fixture, "large", 1, 1, 250_000).await;
+    stage(&fixture, "small", 3, 3, 10).await;
+    let (outbox, link) = behind_proxy(&fixture, 500 * MS).await;
+    link.delay(40 * MS);
+    let received = Received::default();
+    let _relay = received.accepting(&outbox, quick());
+    let delivered = "topic = 'small' AND state = 1";
+    eventually(async || fixture.count("messages", delivered).await == 3).await;
+    let failing = "topic = 'large' AND error IS NOT NULL";
+    eventually(async || fixture.count("messages", failing).await == 1).await;
+
+    link.heal();
+    eventually(async || fixture.count("messages", "state = 1").await == 4).await;
+    assert_eq!(received.payloads().last().unwrap().len(), 250_000);
+}
+
+#[tokio::test]
+async fn claim_shrinks_if_the_server_is_slow_for_each_key() {
+    let fixture = Fixture::new().await;
+    let slow_claims = "
+        CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$
+            BEGIN PERFORM pg_sleep(0.04); RETURN NEW; END $$;
+        CREATE TRIGGER slow BEFORE UPDATE ON outbox_queues FOR EACH ROW WHEN (NEW.lost > OLD.lost)
+            EXECUTE FUNCTION slow()";
+    fixture.execute(slow_claims).await;
+    stage(&fixture, "t", 32, 32, 10).await;
+    let (outbox, _link) = behind_proxy(&fixture, 500 * MS).await;
+    let _relay = Received::default().accepting(&outbox, quick());
+    eventually(async || fixture.count("messages", "state = 1").await == 32).await;
+}
+
+/// The first claim takes exactly the messages of the relay's own process. Without its bound, that
+/// would show that no other message is due.
+#[tokio::test]
+async fn claim_of_1024_keys_is_followed_by_the_next_at_once() {
+    let fixture = Fixture::new().await;
+    let own = |key: u32| Message::new("own", "").with_key(key.to_string());
+    fixture.commit((0..1024).map(own)).await;
+    stage(&fixture, "other", 10, 10, 0).await;
+    let admit = "DELETE FROM outbox_arrivals;
+        INSERT INTO outbox_queues (key, due) SELECT key, staged_at FROM outbox_messages";
+    fixture.execute(admit).await;
+    let config = quick().lease(HOUR).poll_interval(HOUR);
+    let config = config.concurrency(NonZeroUsize::new(2000).unwrap());
+    let received = Received::default();
+    let _relay = received.relay(&fixture.outbox, config, |_| pending());
+    received.wait_for(1034).await;
+
+    // The rows of one claim have the same transaction.
+    let schema = &fixture.schema;
+    let claims =
+        format!("SELECT count(*) FROM {schema}.outbox_queues GROUP BY xmin::text ORDER BY 1");
+    let client = fixture.pool.get().await.unwrap();
+    let claims = client.query(&claims, &[]).await.unwrap();
+    let claims: Vec<i64> = claims.iter().map(|row| row.get(0)).collect();
+    assert_eq!(claims, [10, 1024]);
+}
