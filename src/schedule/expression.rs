@@ -6,16 +6,18 @@ use croner::parser::{CronParser, FixedTimeRule, Year};
 
 /// Parses an expression with one space between its fields. The error is the cause, for the user.
 pub(super) fn parse(expression: &str) -> Result<Cron, String> {
-    let fields: Vec<_> = expression.split(' ').map(without_step_of_one).collect();
+    let fields: Vec<_> = expression.split(' ').map(without_steps_of_one).collect();
+    let fields: Vec<_> = fields.iter().map(String::as_str).collect();
     parse_fields(&fields).map_err(|error| cause(&fields).unwrap_or_else(|| error.to_string()))
 }
 
 /// croner takes `*/1` for a list of all days, so `0 9 */1 * MON` would run on each of them.
-fn without_step_of_one(field: &str) -> &str {
-    match field.strip_prefix("*/").map(str::parse) {
-        Some(Ok(1_u8)) => "*",
-        _ => field,
-    }
+fn without_steps_of_one(field: &str) -> String {
+    let entries = field.split(',').map(|entry| match entry.split_once('/') {
+        Some((wildcard @ ("*" | "?"), step)) if step.trim_start_matches('0') == "1" => wildcard,
+        _ => entry,
+    });
+    entries.collect::<Vec<_>>().join(",")
 }
 
 fn parse_fields(fields: &[&str]) -> Result<Cron, CronError> {

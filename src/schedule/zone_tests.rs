@@ -90,7 +90,7 @@ async fn shift_of_an_hour_repeats_and_skips_nothing() {
     for expression in ["0 2 * * *", "0 2 * * MON", "0,30 2,5 * * *"] {
         for (old, new) in [(WEST, EAST), (EAST, WEST)] {
             let expected = runs(expression, old, DAY, &[]).await;
-            assert!(!expected.is_empty());
+            assert_ne!(expected, [0; 0]);
             for update in updates() {
                 // The second case is a rollback, and a second update.
                 for later in [&[new][..], &[new, old, new]] {
