@@ -6,13 +6,16 @@
 //! - L2: only a claim of that many bytes raises the limit of bytes. The large messages stay locked
 //!   for a moment after a timeout, and the small ones behind them prove nothing about the link.
 //! - L3: reduced limits end by themselves, with any number of claims.
+//! - L4: a timeout keeps the number of keys that has succeeded since the timeout before. So a spike
+//!   of latency does not slow a busy relay.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The most keys of a claim. One statement records as many results.
-const KEYS_MAX: usize = 1024;
+/// The most keys of a claim, until such a claim has been quick. Each further claim costs three
+/// round trips, so a lower limit slows a relay with 2,000 slots.
+const FIRST_KEYS_MAX: usize = 2048;
 /// No further message of a key is claimed after this many bytes.
 const KEY_BYTES_MAX: usize = 64 * 1024;
 /// A larger payload is read by a statement of its own, so that it cannot make a claim time out.
@@ -20,6 +23,9 @@ const INLINE_PAYLOAD_MAX: usize = 256 * 1024;
 /// The bytes after a first timeout. With the default time limit, they need a link of 0.3 MB/s.
 const REDUCED_BYTES_MAX: usize = 1024 * 1024;
 const REDUCED_BYTES_MIN: usize = 16 * 1024;
+/// A payload that is read later counts as this many bytes. So the smallest claim has at most one
+/// such payload, which then raises the limit. Otherwise their reads would pile up in the pool.
+pub(super) const UNREAD_PAYLOAD_BYTES: usize = REDUCED_BYTES_MIN;
 /// Each timeout stops a relay for the whole time limit, so it divides the limits by more than two.
 const DIVISOR: usize = 4;
 /// The duration of reduced limits, in time limits. A link that stays slow then costs a relay about
@@ -61,12 +67,14 @@ pub(super) struct ClaimLimit {
     /// A claim within this time could have been twice as large, with time left for its commit.
     quick: Duration,
     reduced_for: Duration,
+    keys: usize,
+    /// The most keys of a claim that has succeeded since the last timeout.
+    proven_keys: usize,
     reduced: Option<Reduced>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Reduced {
-    keys: usize,
     bytes: usize,
     since: Instant,
 }
@@ -78,37 +86,44 @@ impl ClaimLimit {
             quick: time_limit.checked_div(4).unwrap_or_default(),
             // A relay pauses for that interval after the timeout.
             reduced_for: reduced_for.saturating_add(poll_interval),
+            keys: FIRST_KEYS_MAX,
+            proven_keys: 0,
             reduced: None,
         }
     }
 
     /// Returns the size of the next claim, for a relay with `free` slots.
     pub(super) fn next(&mut self, free: usize, now: Instant) -> ClaimSize {
-        self.reduced
-            .take_if(|it| now.saturating_duration_since(it.since) >= self.reduced_for);
-        let keys = free.min(KEYS_MAX);
+        let is_over =
+            |it: &mut Reduced| now.saturating_duration_since(it.since) >= self.reduced_for;
+        if self.reduced.take_if(is_over).is_some() {
+            self.keys = self.keys.max(FIRST_KEYS_MAX);
+        }
         ClaimSize {
-            keys: self.reduced.map_or(keys, |it| it.keys.min(keys)),
+            keys: self.keys.min(free),
             bytes: self.reduced.map(|it| it.bytes),
         }
     }
 
     /// Records that a claim of `size` has exceeded its time limit.
     pub(super) fn timed_out(&mut self, size: ClaimSize, now: Instant) {
+        self.keys = size.keys.div_ceil(DIVISOR).max(self.proven_keys);
+        self.proven_keys = 0;
         let bytes = size.bytes.unwrap_or(usize::MAX).div_ceil(DIVISOR);
         self.reduced = Some(Reduced {
-            keys: size.keys.div_ceil(DIVISOR),
             bytes: bytes.clamp(REDUCED_BYTES_MIN, REDUCED_BYTES_MAX),
             since: now,
         });
     }
 
-    /// Records that a claim has read `keys` and `bytes`, and `took` this long.
+    /// Records that a claim has read `keys` and `bytes`, and `took` this long beyond a round trip.
     pub(super) fn succeeded(&mut self, keys: usize, bytes: usize, took: Duration) {
-        if let Some(reduced) = &mut self.reduced
-            && took < self.quick
-        {
-            reduced.keys = reduced.keys.max(keys.saturating_mul(2));
+        self.proven_keys = self.proven_keys.max(keys);
+        if took >= self.quick {
+            return;
+        }
+        self.keys = self.keys.max(keys.saturating_mul(2));
+        if let Some(reduced) = &mut self.reduced {
             reduced.bytes = reduced.bytes.max(bytes.saturating_mul(2));
         }
     }
@@ -131,18 +146,40 @@ mod tests {
     }
 
     #[test]
-    fn first_claim_has_at_most_1024_keys() {
+    fn first_claim_has_at_most_2048_keys() {
         let now = Instant::now();
-        for (free, keys) in [(1, 1), (1024, 1024), (1025, 1024), (usize::MAX, 1024)] {
+        for (free, keys) in [(1, 1), (2048, 2048), (2049, 2048), (usize::MAX, 2048)] {
             let size = after_timeouts(0, free, now).next(free, now);
             assert_eq!(size, ClaimSize { keys, bytes: None });
         }
     }
 
     #[test]
+    fn quick_claim_allows_twice_its_keys() {
+        let now = Instant::now();
+        let mut limit = after_timeouts(0, 9000, now);
+        for keys in [2048, 4096, 8192, 9000] {
+            assert_eq!(limit.next(9000, now).keys, keys);
+            limit.succeeded(keys, 0, SECOND);
+        }
+    }
+
+    #[test]
+    fn single_timeout_keeps_the_keys_that_succeeded_l4() {
+        let now = Instant::now();
+        let mut limit = after_timeouts(0, 32, now);
+        limit.succeeded(32, 0, 4 * SECOND);
+        for (free, keys) in [(1, 32), (32, 8)] {
+            let size = limit.next(free, now);
+            limit.timed_out(size, now);
+            assert_eq!(limit.next(32, now).keys, keys);
+        }
+    }
+
+    #[test]
     fn timeouts_lead_to_the_smallest_claim_l1() {
         let now = Instant::now();
-        for (slots, timeouts) in [(1, 4), (32, 4), (usize::MAX, 5), (32, 100)] {
+        for (slots, timeouts) in [(1, 4), (32, 4), (usize::MAX, 6), (32, 100)] {
             let size = after_timeouts(timeouts, slots, now).next(slots, now);
             assert_eq!(size.keys, 1);
             assert_eq!([size.bytes_of_key(), size.largest_payload()], [16_384; 2]);

@@ -4,9 +4,10 @@ use std::future::pending;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use mainstay_postgres::outbox::{Message, Outbox};
+use mainstay_postgres::outbox::Outbox;
 use mainstay_postgres::{Database, Tables};
 use mainstay_store_tests::Proxy;
+use tokio::time::sleep;
 
 use super::{Fixture, Received, eventually, quick, support};
 
@@ -87,22 +88,38 @@ async fn claim_shrinks_if_the_server_is_slow_for_each_key() {
     eventually(async || fixture.count("messages", "state = 1").await == 32).await;
 }
 
-/// The first claim takes exactly the messages of the relay's own process. Without its bound, that
-/// would show that no other message is due.
+/// The lock makes the smallest claim time out, which reads no payload of this size.
 #[tokio::test]
-async fn claim_of_1024_keys_is_followed_by_the_next_at_once() {
+async fn long_lock_costs_large_messages_no_attempt() {
     let fixture = Fixture::new().await;
-    let own = |key: u32| Message::new("own", "").with_key(key.to_string());
-    fixture.commit((0..1024).map(own)).await;
-    stage(&fixture, "other", 10, 10, 0).await;
+    stage(&fixture, "t", 200, 200, 20_000).await;
+    let (outbox, link) = behind_proxy(&fixture, 500 * MS).await;
+    let mut client = fixture.pool.get().await.unwrap();
+    let lock = client.transaction().await.unwrap();
+    let table = format!("LOCK {}.outbox_messages", fixture.schema);
+    lock.batch_execute(&table).await.unwrap();
+    let config = quick().concurrency(NonZeroUsize::new(200).unwrap());
+    let _relay = Received::default().accepting(&outbox, config);
+    sleep(4000 * MS).await;
+    link.delay(10 * MS);
+    lock.commit().await.unwrap();
+    eventually(async || fixture.count("messages", "state = 1").await == 200).await;
+    // Only the read of that one payload can fail on a busy machine.
+    assert!(fixture.count("messages", "attempts > 0").await <= 1);
+}
+
+#[tokio::test]
+async fn first_claim_takes_2048_keys_and_the_next_follows() {
+    let fixture = Fixture::new().await;
+    stage(&fixture, "t", 2058, 2058, 0).await;
     let admit = "DELETE FROM outbox_arrivals;
         INSERT INTO outbox_queues (key, due) SELECT key, staged_at FROM outbox_messages";
     fixture.execute(admit).await;
     let config = quick().lease(HOUR).poll_interval(HOUR);
-    let config = config.concurrency(NonZeroUsize::new(2000).unwrap());
+    let config = config.concurrency(NonZeroUsize::new(3000).unwrap());
     let received = Received::default();
     let _relay = received.relay(&fixture.outbox, config, |_| pending());
-    received.wait_for(1034).await;
+    received.wait_for(2058).await;
 
     // The rows of one claim have the same transaction.
     let schema = &fixture.schema;
@@ -111,5 +128,5 @@ async fn claim_of_1024_keys_is_followed_by_the_next_at_once() {
     let client = fixture.pool.get().await.unwrap();
     let claims = client.query(&claims, &[]).await.unwrap();
     let claims: Vec<i64> = claims.iter().map(|row| row.get(0)).collect();
-    assert_eq!(claims, [10, 1024]);
+    assert_eq!(claims, [10, 2048]);
 }

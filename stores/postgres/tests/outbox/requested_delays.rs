@@ -58,7 +58,7 @@ async fn request_delay(fixture: &Fixture, delay: Duration) {
     let classify = move |_: Result<&(), &BoxError>| Outcome::Failure(failure);
     let relay = Relay::new("other", fixture.outbox.clone(), service, long_backoff()).unwrap();
     let has_failed = eventually(async || fixture.count("messages", "attempts = 7").await == 1);
-    relay.classifier(classify).run(has_failed).await;
+    Box::pin(relay.classifier(classify).run(has_failed)).await;
 }
 
 /// Asserts that the key `limited` is due in about `minutes`, and that its message stores that time.
@@ -84,6 +84,24 @@ async fn delay_that_a_release_has_stored_is_kept() {
     let stored = fixture.execute(include_str!("release-0.5.1.sql"));
     end_outage_after(&fixture, stored).await;
     assert_waits(&fixture, 30).await;
+}
+
+/// A transaction that has staged earlier commits during the delay.
+#[tokio::test]
+async fn earlier_messages_of_the_key_keep_its_delay() {
+    for (earlier, wait) in [(1, "30 min"), (15, "30 min"), (16, "3 hours")] {
+        let fixture = Fixture::new().await;
+        let restart = "ALTER TABLE outbox_messages ALTER number RESTART WITH";
+        fixture.execute(&format!("{restart} 100")).await;
+        let late_commit = format!(
+            "{}; {restart} 1;
+            SELECT stage(NULL, 't', 'limited', '') FROM generate_series(1, {earlier})",
+            include_str!("release-0.5.1.sql")
+        );
+        end_outage_after(&fixture, fixture.execute(&late_commit)).await;
+        let waits = format!("now() + '{wait}' - due BETWEEN '0' AND '5 min'");
+        assert_eq!(fixture.count("queues", &waits).await, 1, "{earlier}");
+    }
 }
 
 #[tokio::test]
