@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use jiff::Timestamp;
+use jiff::tz::{Offset, TimeZone};
 use tower::BoxError;
 
 use crate::idempotency::MemoryStore;
@@ -44,7 +46,8 @@ impl History {
             expression: self.expression.into(),
             zone: "America/Vancouver".into(),
         };
-        let offset = if rules == WEST { 8 * HOUR } else { 7 * HOUR };
+        let offset = TimeZone::get(rules).unwrap().to_offset(Timestamp::MAX);
+        let offset = offset.duration_since(Offset::UTC).unsigned_abs();
         let run = |due: SystemTime| {
             if !fails {
                 let local = due.duration_since(UNIX_EPOCH + offset).unwrap();
@@ -130,4 +133,16 @@ async fn moved_period_that_has_failed_runs_once() {
             }
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_shift_repeats_days_but_loses_none() {
+    let (nightly, update) = ("0 2 * * *", 3 * DAY + 13 * HOUR);
+    let expected = runs(nightly, WEST, update, &[]).await;
+    let mut runs = runs(nightly, WEST, update, &["Pacific/Marquesas", WEST]).await;
+    assert!(runs.len() > expected.len());
+    // A key for the day has this effect.
+    runs.sort_unstable();
+    runs.dedup();
+    assert_eq!(runs, expected);
 }
