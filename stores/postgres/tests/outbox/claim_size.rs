@@ -17,7 +17,7 @@ const HOUR: Duration = Duration::from_hours(1);
 /// Returns the fixture's outbox behind a proxy, whose delay applies to each 16 KiB.
 async fn behind_proxy(fixture: &Fixture, time_limit: Duration) -> (Outbox, Proxy) {
     let proxy = Proxy::new(fixture.postgres.server.address()).await;
-    let database = Database::new(support::pool(proxy.address(), 8))
+    let database = Database::new(support::pool(proxy.address(), 2))
         .tables(Tables::new(&fixture.schema, "").unwrap())
         .time_limit(time_limit);
     (Outbox::new(&database), proxy)
@@ -30,6 +30,17 @@ async fn stage(fixture: &Fixture, topic: &str, count: u32, keys: u32, bytes: u32
         FROM generate_series(1, {count}) n"
     );
     fixture.execute(&stage).await;
+}
+
+/// Returns the number of keys of each claim whose deliveries still run, from the smallest.
+async fn claim_sizes(fixture: &Fixture) -> Vec<i64> {
+    let schema = &fixture.schema;
+    // The rows of one claim have the same transaction.
+    let claims =
+        format!("SELECT count(*) FROM {schema}.outbox_queues GROUP BY xmin::text ORDER BY 1");
+    let client = fixture.pool.get().await.unwrap();
+    let claims = client.query(&claims, &[]).await.unwrap();
+    claims.iter().map(|row| row.get(0)).collect()
 }
 
 /// Small messages keep arriving. Their quick claims must not bring the large claim back.
@@ -88,24 +99,37 @@ async fn claim_shrinks_if_the_server_is_slow_for_each_key() {
     eventually(async || fixture.count("messages", "state = 1").await == 32).await;
 }
 
-/// The lock makes the smallest claim time out, which reads no payload of this size.
+/// A lock makes claims time out until they are the smallest. After a crash (`lost`), a claim has
+/// only one message of each key.
 #[tokio::test]
-async fn long_lock_costs_large_messages_no_attempt() {
-    let fixture = Fixture::new().await;
-    stage(&fixture, "t", 200, 200, 20_000).await;
-    let (outbox, link) = behind_proxy(&fixture, 500 * MS).await;
-    let mut client = fixture.pool.get().await.unwrap();
-    let lock = client.transaction().await.unwrap();
-    let table = format!("LOCK {}.outbox_messages", fixture.schema);
-    lock.batch_execute(&table).await.unwrap();
-    let config = quick().concurrency(NonZeroUsize::new(200).unwrap());
-    let _relay = Received::default().accepting(&outbox, config);
-    sleep(4000 * MS).await;
-    link.delay(10 * MS);
-    lock.commit().await.unwrap();
-    eventually(async || fixture.count("messages", "state = 1").await == 200).await;
-    // Only the read of that one payload can fail on a busy machine.
-    assert!(fixture.count("messages", "attempts > 0").await <= 1);
+async fn claims_grow_back_after_a_long_lock() {
+    for (count, bytes, lost) in [(200, 20_000, 0), (3200, 1000, 1)] {
+        let fixture = Fixture::new().await;
+        stage(&fixture, "t", count, 200, bytes).await;
+        let admit = format!(
+            "DELETE FROM outbox_arrivals;
+            INSERT INTO outbox_queues (key, due, lost)
+                SELECT DISTINCT key, now() - interval '1 hour', {lost} FROM outbox_messages"
+        );
+        fixture.execute(&admit).await;
+        let (outbox, link) = behind_proxy(&fixture, 1000 * MS).await;
+        let mut client = fixture.pool.get().await.unwrap();
+        let lock = client.transaction().await.unwrap();
+        let table = format!("LOCK {}.outbox_messages", fixture.schema);
+        lock.batch_execute(&table).await.unwrap();
+        let slots = NonZeroUsize::new(200).unwrap();
+        let (received, config) = (Received::default(), quick().lease(HOUR).concurrency(slots));
+        let _relay = received.relay(&outbox, config, |_| pending());
+        sleep(5000 * MS).await;
+        link.delay(5 * MS);
+        lock.commit().await.unwrap();
+
+        received.wait_for(200).await;
+        let claims = claim_sizes(&fixture).await;
+        assert!(claims.len() <= 60, "{claims:?}");
+        // Separate reads of all payloads would time out in the pool.
+        assert!(fixture.count("messages", "attempts > 0").await <= 1);
+    }
 }
 
 #[tokio::test]
@@ -120,13 +144,5 @@ async fn first_claim_takes_2048_keys_and_the_next_follows() {
     let received = Received::default();
     let _relay = received.relay(&fixture.outbox, config, |_| pending());
     received.wait_for(2058).await;
-
-    // The rows of one claim have the same transaction.
-    let schema = &fixture.schema;
-    let claims =
-        format!("SELECT count(*) FROM {schema}.outbox_queues GROUP BY xmin::text ORDER BY 1");
-    let client = fixture.pool.get().await.unwrap();
-    let claims = client.query(&claims, &[]).await.unwrap();
-    let claims: Vec<i64> = claims.iter().map(|row| row.get(0)).collect();
-    assert_eq!(claims, [10, 2048]);
+    assert_eq!(claim_sizes(&fixture).await, [10, 2048]);
 }

@@ -89,10 +89,10 @@ async fn delay_that_a_release_has_stored_is_kept() {
 /// A transaction that has staged earlier commits during the delay.
 #[tokio::test]
 async fn earlier_messages_of_the_key_keep_its_delay() {
-    for (earlier, wait) in [(1, "30 min"), (15, "30 min"), (16, "3 hours")] {
+    for (earlier, wait) in [(1, "30 min"), (99, "30 min"), (100, "3 hours")] {
         let fixture = Fixture::new().await;
         let restart = "ALTER TABLE outbox_messages ALTER number RESTART WITH";
-        fixture.execute(&format!("{restart} 100")).await;
+        fixture.execute(&format!("{restart} 1000")).await;
         let late_commit = format!(
             "{}; {restart} 1;
             SELECT stage(NULL, 't', 'limited', '') FROM generate_series(1, {earlier})",
