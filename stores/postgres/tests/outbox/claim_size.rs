@@ -121,7 +121,7 @@ async fn claims_grow_back_after_a_long_lock() {
         let (received, config) = (Received::default(), quick().lease(HOUR).concurrency(slots));
         let _relay = received.relay(&outbox, config, |_| pending());
         sleep(5000 * MS).await;
-        link.delay(5 * MS);
+        link.delay(15 * MS);
         lock.commit().await.unwrap();
 
         received.wait_for(200).await;
