@@ -1,8 +1,8 @@
-//! Finds the steps of the newest version in the changelog.
+//! Finds the newest upgrade steps in the changelog.
 
 const CHANGELOG: &str = include_str!("../../CHANGELOG.md");
 
-/// An item of the newest version's list of steps.
+/// An item of the newest list of steps.
 #[derive(Clone, Copy)]
 pub(crate) struct Row(&'static str);
 
@@ -10,7 +10,8 @@ impl Row {
     /// Returns the only item that has `change`.
     #[track_caller]
     pub(crate) fn of(change: &str) -> Self {
-        let upgrade = CHANGELOG.split("\n### ").nth(1).unwrap();
+        let mut sections = CHANGELOG.split("\n### ");
+        let upgrade = sections.find(|it| it.starts_with("Upgrade\n")).unwrap();
         let items = upgrade.split("\n- ").skip(1);
         let items = items.filter_map(|item| item.split("\n\n").next());
         let found: Vec<_> = items.filter(|it| it.contains(change)).collect();

@@ -1,4 +1,4 @@
-//! The code of each upgrade step of the newest version runs as the changelog prints it.
+//! The code of each of the newest upgrade steps runs as the changelog prints it.
 //!
 //! A test starts from the form that the guide had before the change. It first shows the new
 //! behaviour, if that form still compiles, and then takes the step.
