@@ -3,18 +3,18 @@
 //!
 //! # Invariants
 //! - L1: consecutive timeouts lead to the smallest claim: one key, without a large payload.
-//! - L2: only a claim of that many bytes raises the limit of bytes. The large messages stay locked
-//!   for a moment after a timeout, and the small ones behind them prove nothing about the link.
-//! - L3: reduced limits end by themselves, with any number of claims.
-//! - L4: a timeout keeps the number of keys that has succeeded since the timeout before. So a spike
-//!   of latency does not slow a busy relay.
+//! - L2: a quick claim raises the limit of bytes to at most twice its own size. Large messages stay
+//!   locked for a moment after a timeout, and small ones prove nothing about the link.
+//! - L3: reduced limits end by themselves, even if the relay claims nothing.
+//! - L4: a timeout does not lower the limit of keys below a claim that has succeeded since the
+//!   previous timeout. So a spike of latency does not slow a busy relay.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The most keys of a claim, until such a claim has been quick. Each further claim costs three
-/// round trips, so a lower limit slows a relay with 2,000 slots.
+/// The first limit of keys. Each claim costs three round trips, so a lower limit slows a relay with
+/// 2,000 slots.
 const FIRST_KEYS_MAX: usize = 2048;
 /// No further message of a key is claimed after this many bytes.
 const KEY_BYTES_MAX: usize = 64 * 1024;
@@ -22,14 +22,15 @@ const KEY_BYTES_MAX: usize = 64 * 1024;
 const INLINE_PAYLOAD_MAX: usize = 256 * 1024;
 /// The bytes after a first timeout. With the default time limit, they need a link of 0.3 MB/s.
 const REDUCED_BYTES_MAX: usize = 1024 * 1024;
+/// The bytes after four timeouts. Only this limit also makes the first key of a claim smaller.
 const REDUCED_BYTES_MIN: usize = 16 * 1024;
 /// A payload that is read later counts as this many bytes. So the smallest claim has at most one
 /// such payload, which then raises the limit. Otherwise their reads would pile up in the pool.
 pub(super) const UNREAD_PAYLOAD_BYTES: usize = REDUCED_BYTES_MIN;
 /// Each timeout stops a relay for the whole time limit, so it divides the limits by more than two.
 const DIVISOR: usize = 4;
-/// The duration of reduced limits, in time limits. A link that stays slow then costs a relay about
-/// a tenth of its time.
+/// The duration of reduced limits, in time limits. If the link stays slow, the relay then meets
+/// its timeouts again.
 const REDUCED_FOR: u32 = 12;
 
 /// The limits of one claim.
@@ -216,7 +217,8 @@ mod tests {
 
     #[test]
     fn reduced_limits_outlast_a_long_poll_interval() {
-        let (now, day) = (Instant::now(), Duration::from_hours(24));
+        let now = Instant::now();
+        let day = Duration::from_hours(24);
         let mut limit = ClaimLimit::new(SECOND, day);
         let size = limit.next(32, now);
         limit.timed_out(size, now);
