@@ -99,6 +99,26 @@ async fn claim_shrinks_if_the_server_is_slow_for_each_key() {
     eventually(async || fixture.count("messages", "state = 1").await == 32).await;
 }
 
+/// The statement before the claim times out three times, as it does if the server is down.
+#[tokio::test]
+async fn timeouts_before_the_claim_do_not_shrink_it() {
+    let fixture = Fixture::new().await;
+    let slow_arrivals = "
+        CREATE SEQUENCE polls;
+        CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
+            BEGIN IF nextval('polls') <= 3 THEN PERFORM pg_sleep(60); END IF; RETURN NULL; END $$;
+        CREATE TRIGGER slow BEFORE DELETE ON outbox_arrivals EXECUTE FUNCTION slow()";
+    fixture.execute(slow_arrivals).await;
+    stage(&fixture, "t", 32, 32, 10).await;
+    let (outbox, _link) = behind_proxy(&fixture, 1000 * MS).await;
+    let received = Received::default();
+    let _relay = received.relay(&outbox, quick().lease(HOUR), |_| pending());
+    received.wait_for(32).await;
+    // One claim is enough. A busy machine can cause a real timeout, which leads to three.
+    let claims = claim_sizes(&fixture).await;
+    assert!(claims.len() <= 3, "{claims:?}");
+}
+
 /// A lock makes claims time out until they are the smallest. After a crash (`lost`), a claim has
 /// only one message of each key.
 #[tokio::test]
