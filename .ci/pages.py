@@ -49,6 +49,7 @@ RECIPES = {
     "examples/recipes/deadpool.rs": ("A database with deadpool-postgres", "build"),
     "examples/recipes/ledger.rs": ("A ledger with six layers", "run"),
 }
+PLACE_OF_POOL = "// Copy the function `pool` here."
 TOKIO_FEATURE = re.compile(r"tokio's\s+feature\s+`([\w-]+)`")
 BLOCK = re.compile(r"^```(\S*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 FEATURES = set(tomllib.loads((ROOT / "Cargo.toml").read_text(encoding="utf-8"))["features"])
@@ -124,6 +125,13 @@ def manifest(name: str, lines: Dependencies) -> str:
     return text
 
 
+def pool_of(driver: str) -> str:
+    """Returns the function that a page asks its reader to copy."""
+    text = (ROOT / "stores/postgres/README.md").read_text(encoding="utf-8")
+    pools: list[str] = re.findall(r"^fn pool\(.*?^}\n", text, re.MULTILINE | re.DOTALL)
+    return next(pool for pool in pools if f"{driver}::" in pool)
+
+
 def program_of(page: str) -> Program:
     if page == "handler":
         return Program(page, program_of("README.md").introduction, HANDLER)
@@ -144,6 +152,7 @@ def program_of(page: str) -> Program:
         return Program(f"example-{name}", text.partition("```")[0].replace("//!", ""), text)
     blocks = [block for block in BLOCK.finditer(text) if block[1].startswith("rust")]
     code = "".join(block[2] for block in blocks) if page in WHOLE_CHAPTERS else blocks[0][2]
+    code = code.replace(PLACE_OF_POOL, pool_of("sqlx" if "sqlx::" in code else "deadpool_postgres"))
     code += "" if "fn main" in code else "fn main() {}\n"
     return Program(name, text[: blocks[0].start()], code, "run" if blocks[0][1] == "rust" else "build")
 

@@ -31,6 +31,8 @@ async fn main() -> Result<(), BoxError> {
     // charges again. `docs/idempotency.md` lists the other stores.
     let store = MemoryStore::default();
     let layer = IdempotencyLayer::http("charges", IdempotencyConfig::at_most_once(), store)?
+        // A request without a key gets a 400. Otherwise it would charge each time that it is sent.
+        .required()
         // With several users, write `.scope(..)`, or one user can get another's response.
         .single_tenant();
     let app = Router::new()

@@ -71,7 +71,7 @@ fn app() -> Result<Router, BoxError> {
         TimeoutLayer::http("shop", 2 * SECOND)?,
         // Innermost, so that no other layer can retry or cancel a request that has a key.
         // This shop has no users. `docs/servers.md` shows the same layers with a `scope`.
-        keys.single_tenant(),
+        keys.single_tenant().required(),
     ));
     Ok(Router::new()
         .route("/trace", get(trace))

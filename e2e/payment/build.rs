@@ -75,8 +75,8 @@ const VARIANTS: [(&str, &str); 13] = [
         "if is(Variant::PlainPool) { RecyclingMethod::Fast } else { RecyclingMethod::Verified }",
     ),
     (
-        ".wait_timeout(Some(Duration::from_secs(2)))",
-        ".wait_timeout((!is(Variant::NoWaitLimit)).then_some(Duration::from_secs(2)))",
+        ".wait_timeout(Some(WAIT))",
+        ".wait_timeout((!is(Variant::NoWaitLimit)).then_some(WAIT))",
     ),
 ];
 

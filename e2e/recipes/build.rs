@@ -46,7 +46,7 @@ struct Program {
 const ASYNC_MAIN: (&str, &str) = ("#[tokio::main]", "");
 const SHARED_MAIN: (&str, &str) = ("#[tokio::main]\nasync fn", "\npub(super) async fn");
 
-const PROGRAMS: [Program; 10] = [
+const PROGRAMS: [Program; 13] = [
     Program {
         file: "stack.rs",
         page: "docs/guide/1-stack.md",
@@ -101,6 +101,24 @@ const PROGRAMS: [Program; 10] = [
             ),
             SHARED_MAIN,
         ],
+    },
+    Program {
+        file: "require-key.rs",
+        page: "docs/guide/8-tonic.md",
+        heading: "## Require a key",
+        changes: &[],
+    },
+    Program {
+        file: "forwarded-charge.rs",
+        page: "docs/idempotency.md",
+        heading: "### A handler that calls another service",
+        changes: &[("Client::builder()", "Client::builder().no_proxy()")],
+    },
+    Program {
+        file: "blocking-work.rs",
+        page: "docs/coordination.md",
+        heading: "### A blocked executor",
+        changes: &[(r#"println!("sent {invoice}")"#, "tests::send(invoice)")],
     },
     Program {
         file: "tonic-client.rs",

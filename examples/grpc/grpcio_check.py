@@ -140,6 +140,10 @@ def check(server: tuple[str, int]) -> None:
         assert count(direct) == 89
         print("a key belongs to one request of one tenant")
 
+        assert failure(direct, 3, ACME) == grpc.StatusCode.INVALID_ARGUMENT
+        assert count(direct) == 89
+        print("a write without a key does not run")
+
 
 if __name__ == "__main__":
     with serve(sys.argv[1]) as started:

@@ -55,6 +55,7 @@ async fn run(title: &str, stack: &dyn HttpStack) -> Result<(Audit, usize), BoxEr
     let (ledger, ledger_file) = Ledger::open()?;
     let store = MemoryStore::default();
     let once = IdempotencyLayer::http("bank", IdempotencyConfig::default(), store)?;
+    // Two of the three clients send no key. Your own route should add `.required()`.
     let bank = Router::new()
         .route("/payments/{id}", post(charge).get(find))
         .route_layer(http::route(once.single_tenant()))
@@ -63,7 +64,10 @@ async fn run(title: &str, stack: &dyn HttpStack) -> Result<(Audit, usize), BoxEr
     let address = listener.local_addr()?;
     let server = tokio::spawn(axum::serve(listener, bank).into_future());
 
-    let client = reqwest::Client::builder().no_proxy().build()?;
+    let client = reqwest::Client::builder()
+        .no_proxy()
+        .redirect(reqwest::redirect::Policy::limited(0))
+        .build()?;
     let pay = async |id| {
         let url = format!("http://{address}/payments/{id}");
         let (response, is_unknown) = match client.post(&url).send_with(stack).await {

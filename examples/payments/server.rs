@@ -219,7 +219,7 @@ impl<T: Store + Clone> Server<T> {
             let layer = IdempotencyLayer::http("payments", config, store.clone())?;
             handle = Some(layer.handle());
             // This is a single shop. With several, use `scope`.
-            router = router.route_layer(route(layer.single_tenant()));
+            router = router.route_layer(route(layer.single_tenant().required()));
         }
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)

@@ -73,7 +73,8 @@ impl Api {
         })
     }
 
-    /// Use it as `api.send(api.client.post(url).build()?)`.
+    /// Use it as `api.send(api.client.post(url).build()?)`. Check the status with
+    /// `is_success`, because `error_for_status` accepts a redirect.
     async fn send(&self, request: Request) -> Result<Response, BoxError> {
         let request = RequestBuilder::from_parts(self.client.clone(), request);
         let copy = request

@@ -41,7 +41,7 @@ const DEPTH_MAX: usize = 128;
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), BoxError> {
 /// let store = MemoryStore::default();
-/// let keys = ByMessageId::borrowed(|payment: &Payment| Some(&payment.id));
+/// let keys = ByMessageId::borrowed(|payment: &Payment| Some(&payment.id)).required();
 /// let config = IdempotencyConfig::at_most_once();
 /// let once = IdempotencyLayer::new("payments", config, keys, RecordValue::new(), store)?;
 /// let payments = ServiceBuilder::new()

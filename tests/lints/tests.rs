@@ -362,3 +362,19 @@ fn events_without_our_macro_are_found() {
     }
     with("examples/x.rs", "fn f() { tracing::warn!(a) }", &[]);
 }
+
+#[test]
+fn unsafe_samples_are_found() {
+    let page = |code: &str| format!("Text\n```rust\n{code}\n```\n");
+    let keys = "IdempotencyLayer::http(name, config, store)";
+    for (code, fault) in [
+        (keys, "x.md:2: a keyed route"),
+        ("endpoint.connect_lazy()", "x.md:2: a channel"),
+        ("fn pool() {\nPool::builder()\n}", "x.md:2: a sample has"),
+        ("PgPoolOptions::new()", "x.md:2: a sample has"),
+    ] {
+        with("x.md", &page(code), &[fault]);
+    }
+    with("x.md", &page(&format!("{keys}.required()")), &[]);
+    with("examples/x.rs", keys, &["examples/x.rs:1: a keyed route"]);
+}

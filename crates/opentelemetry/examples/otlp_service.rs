@@ -45,8 +45,10 @@ async fn main() -> Result<(), BoxError> {
     tracing_subscriber::registry().with(spans).init();
 
     let peers = Stack::client("peers").opentelemetry().build()?;
-    // The validation suite runs on this machine.
-    let client = reqwest::Client::builder().no_proxy().build()?;
+    let client = reqwest::Client::builder()
+        .no_proxy() // the validation suite runs on this machine
+        .redirect(reqwest::redirect::Policy::limited(0))
+        .build()?;
     let peers: Peers = (client, Arc::new(peers));
     let api = Stack::server("api").opentelemetry().build()?;
     let router = Router::new().route("/", post(call_each)).layer(api);
@@ -69,7 +71,9 @@ async fn call_each(
         let request = client.post(url).header(CONTENT_TYPE, "application/json");
         let request = request.body(call["arguments"].to_string());
         let response = request.send_with(&stack).await;
-        response.map_err(|_| StatusCode::BAD_GATEWAY)?;
+        if !response.is_ok_and(|response| response.status().is_success()) {
+            return Err(StatusCode::BAD_GATEWAY);
+        }
     }
     Ok(())
 }

@@ -22,8 +22,8 @@ use crate::{Error, StepContext, telemetry};
 /// The first pause before an operation of the log is retried.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The time between the retries of all sagas in an outage of the log. With 100 ms, a quiet runner
-/// sent a failing log a quarter more operations than a healthy one (`tests/saga/outages.rs`).
+/// The time between the retries of all sagas in an outage of the log. A quiet runner then sends
+/// a failing log no more operations than a healthy one (`tests/saga/outages.rs`).
 const RETRY_SPACING: Duration = Duration::from_millis(125);
 /// A saga with more claims than this is a suspect: it may be the one that crashes its runners.
 const SUSPECT_CLAIMS: u32 = 3;

@@ -16,6 +16,13 @@ mod batching {
     include!("../../../examples/recipes/batching.rs");
 }
 
+#[expect(clippy::unnecessary_wraps, reason = "the page's work is a stand-in")]
+mod blocking_work {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/blocking-work.rs"));
+}
+
 #[expect(unused_qualifications, reason = "each block must compile alone")]
 mod cron_job {
     mod tests;
@@ -78,10 +85,7 @@ mod own_shutdown {
 mod payment {
     mod tests;
 
-    include!(concat!(
-        env!("OUT_DIR"),
-        "/idempotency-a-handler-that-calls-another-service.rs"
-    ));
+    include!(concat!(env!("OUT_DIR"), "/forwarded-charge.rs"));
 }
 
 #[expect(unused_variables, reason = "the page's steps are stand-ins")]

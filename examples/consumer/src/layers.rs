@@ -24,7 +24,7 @@ pub(crate) const CONCURRENCY: u32 = 8;
 /// The time after which another consumer continues the payment of a crashed consumer.
 const LEASE: Duration = Duration::from_secs(5);
 
-/// Longer than a new connection of 5 s and two statements of 2 s, which the database limits itself.
+/// Longer than the pool's wait of 5 s and two statements of 2 s, which the database limits itself.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The ledger with its layers, as the type of a field.
@@ -35,7 +35,7 @@ pub(crate) fn around(ledger: Ledger, registry: &Registry) -> Result<Payments, Co
         .fingerprint_by(fingerprint)
         .required();
     // A payment that has not committed was rolled back, so it may run again.
-    // A key lasts 24 h by default. After that, the same id is a new payment.
+    // A key lasts 24 h by default. After that, the ledger's unique column stops a duplicate.
     let config = IdempotencyConfig::at_least_once().lease(LEASE);
     let store = ledger.keys().clone();
     let once = IdempotencyLayer::new("payments", config, keys, RECORDS, store)?;

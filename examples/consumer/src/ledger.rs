@@ -1,16 +1,15 @@
 //! The service: it books a payment in PostgreSQL.
 
 use std::fmt;
-use std::time::Duration;
 
-use deadpool_postgres::{BuildError, Manager, Pool, Runtime};
+use deadpool_postgres::{Pool, Transaction};
 use mainstay::idempotency::{Claim, Execution, RecordValue, Stored};
 use mainstay::trace::TraceContext;
 use mainstay_postgres::{Database, PostgresStore};
-use tokio_postgres::{Config, NoTls};
 use tower::BoxError;
 
 use crate::payment::{Payment, Receipt};
+use crate::pool::pool;
 
 /// Two more than the bulkhead admits, so that claims and renewals of keys find a connection.
 const CONNECTIONS: usize = crate::layers::CONCURRENCY as usize + 2;
@@ -33,9 +32,9 @@ impl LedgerError {
     }
 
     fn of_insert(error: tokio_postgres::Error) -> Self {
-        // The classes 22 and 23 of PostgreSQL are wrong data and violated constraints.
+        // These classes are wrong data, violated constraints, and an id too long for its index.
         match error.as_db_error() {
-            Some(cause) if matches!(cause.code().code().get(..2), Some("22" | "23")) => {
+            Some(cause) if matches!(cause.code().code().get(..2), Some("22" | "23" | "54")) => {
                 Self::Invalid(cause.message().to_owned())
             }
             _ => Self::database(error),
@@ -62,15 +61,11 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(crate) async fn connect(url: &str) -> Result<Self, BoxError> {
-        let mut server: Config = url.parse()?;
-        // A migration may take long, or wait for that of another consumer. So it has no time limit.
-        migrate(new_pool(server.clone())?).await?;
-
-        // A timeout does not stop a query. Only the database can.
-        let own_options = server.get_options().unwrap_or_default();
-        server.options(format!("-c statement_timeout=2s {own_options}"));
-        let pool = new_pool(server)?;
-        let keys = PostgresStore::new(&Database::new(pool.clone()));
+        let pool = pool(url, CONNECTIONS)?;
+        let database = Database::new(pool.clone());
+        database.migrate().await?;
+        create_tables(&pool).await?;
+        let keys = PostgresStore::new(&database);
         Ok(Self { pool, keys })
     }
 
@@ -86,19 +81,9 @@ impl Ledger {
         let mut client = self.pool.get().await.map_err(LedgerError::database)?;
         let transaction = client.transaction().await.map_err(LedgerError::database)?;
 
-        let trace_id = TraceContext::current().map(|trace| trace.trace_id().to_string());
-        let insert = "INSERT INTO entries (payment, account, cents, trace_id)
-            VALUES ($1, $2, $3, $4) RETURNING id";
-        let row = transaction
-            .query_one(
-                insert,
-                &[&payment.id, &payment.account, &payment.cents, &trace_id],
-            )
-            .await
-            .map_err(LedgerError::of_insert)?;
         let receipt = Receipt {
+            entry: enter(&transaction, &payment).await?,
             payment: payment.id,
-            entry: row.get(0),
         };
 
         let claim = execution.claim();
@@ -126,19 +111,32 @@ impl Ledger {
     }
 }
 
-fn new_pool(server: Config) -> Result<Pool, BuildError> {
-    Pool::builder(Manager::new(server, NoTls))
-        .max_size(CONNECTIONS)
-        .runtime(Runtime::Tokio1)
-        .create_timeout(Some(Duration::from_secs(5)))
-        .build()
+/// Returns the payment's entry. A duplicate that arrives after its key has expired gets the first.
+async fn enter(transaction: &Transaction<'_>, payment: &Payment) -> Result<i64, LedgerError> {
+    let Payment {
+        id, account, cents, ..
+    } = payment;
+    let trace_id = TraceContext::current().map(|trace| trace.trace_id().to_string());
+    let insert = "INSERT INTO entries (payment, account, cents, trace_id)
+        VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING RETURNING id";
+    let new = transaction
+        .query_opt(insert, &[id, account, cents, &trace_id])
+        .await;
+    if let Some(row) = new.map_err(LedgerError::of_insert)? {
+        return Ok(row.get(0));
+    }
+    let select = "SELECT id FROM entries WHERE payment = $1 AND account = $2 AND cents = $3";
+    let first = transaction.query_opt(select, &[id, account, cents]).await;
+    match first.map_err(LedgerError::database)? {
+        Some(row) => Ok(row.get(0)),
+        None => Err(LedgerError::Invalid("another payment has its id".into())),
+    }
 }
 
-async fn migrate(pool: Pool) -> Result<(), BoxError> {
-    Database::new(pool.clone()).migrate().await?;
-    // The lock lets several consumers start at once.
+async fn create_tables(pool: &Pool) -> Result<(), BoxError> {
+    // The lock lets several consumers start at once. The wait for it has no time limit.
     let schema = concat!(
-        "SELECT pg_advisory_xact_lock(1);",
+        "SET LOCAL statement_timeout = 0; SELECT pg_advisory_xact_lock(1);",
         include_str!("../schema.sql")
     );
     Ok(pool.get().await?.batch_execute(schema).await?)

@@ -5,6 +5,7 @@ mod consumer;
 mod layers;
 mod ledger;
 mod payment;
+mod pool;
 mod producer;
 
 use std::env;

@@ -9,7 +9,7 @@ use async_nats::HeaderMap;
 use async_nats::jetstream::consumer::{self, pull};
 use async_nats::jetstream::{self, Context, Message};
 use futures::{StreamExt as _, TryStreamExt as _};
-use mainstay_store_tests::{Command, Engine, Server, free_port, postgres, program};
+use mainstay_store_tests::{Command, Engine, Proxy, Server, free_port, postgres, program};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -21,6 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(180);
 struct World {
     consumer: Option<Child>,
     database: Engine,
+    /// The consumer reaches the database through it.
+    proxy: Proxy,
     nats: Engine,
     broker: Context,
 }
@@ -39,6 +41,7 @@ impl World {
         let client = async_nats::connect(server.address().to_string()).await;
         let mut world = Self {
             consumer: None,
+            proxy: Proxy::new(database.server.address()).await,
             database,
             nats: Engine { server, folder },
             broker: jetstream::new(client.unwrap()),
@@ -61,7 +64,10 @@ impl World {
         let mut command = process::Command::new("setpriv");
         command
             .args(["--pdeathsig", "KILL", env!("CARGO_BIN_EXE_consumer")])
-            .env("DATABASE_URL", self.database_url())
+            .env(
+                "DATABASE_URL",
+                format!("postgres://postgres@{}", self.proxy.address()),
+            )
             .env("NATS_URL", self.nats.server.address().to_string())
             .env("NO_COLOR", "1");
         command
@@ -163,6 +169,9 @@ async fn killed_consumer_books_each_payment_once() {
     let mut world = World::start().await;
     let database = world.connect().await;
     assert!(world.stop_consumer(Signal::TERM).success());
+    // The unique column would hide a payment that the layers have run twice.
+    let no_index = "ALTER TABLE entries DROP CONSTRAINT entries_payment_key";
+    database.batch_execute(no_index).await.unwrap();
     // Half of the duplicates arrive while their payment runs, and the others after all payments.
     let at_once = (1..=PAYMENTS).flat_map(|number| vec![number; 1 + usize::from(number % 2 == 0)]);
     for number in at_once.chain((1..=PAYMENTS).step_by(2)) {
@@ -219,6 +228,8 @@ async fn invalid_messages_are_set_aside_and_open_no_circuit() {
     let sent = String::from_utf8(sent.unwrap().stdout).unwrap();
     world.settled().await;
 
+    let digits = (1..3000_u64).map(|number| (number.pow(5) % 9973).to_string());
+    let too_long_for_an_index: String = digits.collect();
     let mut wrong = vec![
         "no JSON".to_owned(),
         "x".repeat(1024 * 1024 - 20), // nearly the broker's limit
@@ -226,6 +237,7 @@ async fn invalid_messages_are_set_aside_and_open_no_circuit() {
         payment("first", "acme", 900),
         payment("negative", "acme", -1),
         payment("nul\0", "acme", 1),
+        payment(&too_long_for_an_index, "acme", 1),
     ];
     wrong.extend((0..50).map(|number| payment(&number.to_string(), "unknown", 1)));
     for payload in &wrong {
@@ -287,4 +299,47 @@ async fn locked_table_leaves_no_query_behind() {
     locker.batch_execute("COMMIT").await.unwrap();
     world.settled().await;
     assert_eq!(booked(&database).await, 1);
+}
+
+#[tokio::test]
+async fn duplicate_after_its_key_has_expired_books_nothing() {
+    let world = World::start().await;
+    let database = world.connect().await;
+    for cents in [500, 500, 900] {
+        let message = payment("first", "acme", cents);
+        world.publish(HeaderMap::new(), message).await;
+        world.settled().await;
+        let forget = "DELETE FROM mainstay.idempotency";
+        database.batch_execute(forget).await.unwrap();
+    }
+    assert_eq!(booked(&database).await, 1);
+    let receipts = world.messages("receipts").await;
+    assert_eq!(receipts[0].payload, receipts[1].payload);
+    assert_eq!(world.messages("set_aside").await.len(), 1);
+}
+
+#[tokio::test]
+#[ignore = "slow: `.ci/run failover` runs it"]
+async fn payments_are_booked_after_a_silent_failover() {
+    let world = World::start().await;
+    let (locker, database) = (world.connect().await, world.connect().await);
+    // Each attempt waits after its insert, so its transaction keeps the payment's id locked.
+    let hold = "CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS
+            'BEGIN PERFORM pg_advisory_xact_lock_shared(7); RETURN NULL; END';
+        CREATE TRIGGER hold AFTER INSERT ON entries FOR EACH ROW EXECUTE FUNCTION hold();
+        SELECT pg_advisory_lock(7)";
+    locker.batch_execute(hold).await.unwrap();
+    for number in 0..20 {
+        let message = payment(&number.to_string(), "acme", 1);
+        world.publish(HeaderMap::new(), message).await;
+    }
+    let waiting = "SELECT FROM pg_locks WHERE NOT granted";
+    let are_held = async || database.query(waiting, &[]).await.unwrap().len() >= 8;
+    world.until("the payments wait", are_held).await;
+    world.proxy.silence();
+    drop(locker);
+
+    world.settled().await;
+    assert_eq!(booked(&database).await, 20);
+    assert!(world.messages("set_aside").await.is_empty());
 }

@@ -36,6 +36,8 @@ pub fn connect(address: SocketAddr, token: &str) -> Result<Stock, BoxError> {
     let channel = Endpoint::from_shared(format!("http://{address}"))?
         // With TLS, also set `ClientTlsConfig::timeout`, for the handshake.
         .connect_timeout(Duration::from_secs(1))
+        // Without pings, each retry would use a connection that has gone silent.
+        .http2_keep_alive_interval(Duration::from_secs(30))
         .connect_lazy();
     Ok(StockClient::new(stack.boxed(channel)))
 }

@@ -31,7 +31,9 @@ pub async fn run() -> Result<(), BoxError> {
     let (shutdown, address) = server::start(shutdown, "127.0.0.1:0".parse()?)?;
     let running = tokio::spawn(shutdown.run());
 
-    let channel = Endpoint::from_shared(format!("http://{address}"))?.connect_lazy();
+    let channel = Endpoint::from_shared(format!("http://{address}"))?
+        .http2_keep_alive_interval(Duration::from_secs(30))
+        .connect_lazy();
     let check = HealthCheckRequest::default();
     let health = HealthClient::new(channel).check(check).await?.into_inner();
     println!("Health:  {:?}", health.status());

@@ -1,6 +1,7 @@
 //! The handlers. They have no code for retries, duplicates or deadlines.
 
 use futures::stream::{self, BoxStream, StreamExt};
+use mainstay::idempotency::Execution;
 use mainstay::shutdown::Stop;
 use mainstay::trace::TraceContext;
 use tokio::sync::watch;
@@ -29,6 +30,11 @@ impl Shelf {
     }
 }
 
+/// Each method that writes starts with this. A call without a key would run each time it is sent.
+fn require_key() -> Result<Execution, Status> {
+    Execution::current().ok_or_else(|| Status::invalid_argument("idempotency-key is missing"))
+}
+
 #[tonic::async_trait]
 impl Stock for Shelf {
     type WatchStream = BoxStream<'static, Result<Amount, Status>>;
@@ -51,6 +57,7 @@ impl Stock for Shelf {
     }
 
     async fn reserve(&self, request: Request<Order>) -> Result<Response<Reservation>, Status> {
+        require_key()?;
         let order = request.into_inner();
         // One step checks and lowers the count, so two orders cannot get the same items.
         let mut left = None;

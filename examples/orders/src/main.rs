@@ -8,6 +8,7 @@ mod clients;
 mod demo;
 mod environment;
 mod operator;
+mod pool;
 mod postgres;
 mod service;
 mod telemetry;

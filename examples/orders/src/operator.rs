@@ -43,7 +43,7 @@ async fn inspect<L: SagaLog>(
     Ok(Json(saga))
 }
 
-/// Lets all stuck sagas try again. This is always safe.
+/// Lets all stuck sagas try again. That is safe while the providers keep their keys.
 async fn retry<L: SagaLog>(State(sagas): State<Runner<Order, L>>) -> Result<Json<Value>, Problem> {
     let retried = sagas.retry_all().await?;
     Ok(Json(json!({ "retried": retried })))

@@ -9,7 +9,7 @@ use mainstay_postgres::{Database, Fence, PostgresLease, PostgresStore};
 use mainstay_saga::StepError;
 use sqlx::error::DatabaseError;
 use sqlx::pool::PoolConnection;
-use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
+use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection as _, Executor as _, PgConnection, PgPool, Postgres};
 use tokio::time::{sleep, timeout};
 use tower::{BoxError, service_fn};
@@ -17,6 +17,7 @@ use tower::{BoxError, service_fn};
 use crate::LEASE;
 use crate::checkout::{Books, Order};
 use crate::clients::Provider;
+use crate::pool::{STATEMENT, WAIT, pool};
 use crate::service::{Service, Stores};
 
 /// The size of each replica's pool. The limits on requests and on running sagas are derived from
@@ -24,12 +25,9 @@ use crate::service::{Service, Stores};
 /// leases.
 pub(crate) const CONNECTIONS: u32 = 10;
 
-/// The longest wait for a connection. A much shorter one would abort slow connection attempts.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// The longest time for a query or a transaction of the books. Without a limit, a connection that
 /// has gone silent would keep its locks and its slot in the pool.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = STATEMENT;
 
 /// Runs the service until SIGTERM or Ctrl-C.
 pub(crate) async fn run(service: Service, url: &str) -> Result<(), BoxError> {
@@ -84,12 +82,6 @@ async fn connect(url: &str) -> Result<PgPool, BoxError> {
     let options: PgConnectOptions = url
         .parse()
         .map_err(|error| format!("DATABASE_URL is invalid: {error}"))?;
-    // The server ends its side too. Otherwise, a retried booking would wait for the silent one.
-    let limit = QUERY_TIMEOUT.as_millis();
-    let options = options.options([
-        ("statement_timeout", limit),
-        ("idle_in_transaction_session_timeout", limit),
-    ]);
     // The pool would retry too, but silently, and its timeout would hide the cause.
     while let Err(error) = log_in(&options).await {
         tracing::warn!(
@@ -100,15 +92,12 @@ async fn connect(url: &str) -> Result<PgPool, BoxError> {
         );
         sleep(Duration::from_secs(2)).await;
     }
-    Ok(PgPoolOptions::new()
-        .max_connections(CONNECTIONS)
-        .acquire_timeout(CONNECT_TIMEOUT)
-        .connect_lazy_with(options))
+    pool(url, CONNECTIONS)
 }
 
 async fn log_in(options: &PgConnectOptions) -> Result<(), BoxError> {
-    let Ok(login) = timeout(CONNECT_TIMEOUT, PgConnection::connect_with(options)).await else {
-        return Err(format!("no response within {CONNECT_TIMEOUT:?}").into());
+    let Ok(login) = timeout(WAIT, PgConnection::connect_with(options)).await else {
+        return Err(format!("no response within {WAIT:?}").into());
     };
     login?.close().await?;
     Ok(())
@@ -216,7 +205,8 @@ impl Borrowed {
     }
 }
 
-/// sqlx tests a returning connection with no time limit, so each silent one would shrink the pool.
+/// After the pool's own test, sqlx pings a returning connection again, with no time limit. A
+/// connection that goes silent just then would shrink the pool.
 impl Drop for Borrowed {
     fn drop(&mut self) {
         // The plain drop of a connection spawns this same future. If our timeout drops it, the

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use socket2::{SockFilter, SockRef};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -31,9 +32,16 @@ struct Faults {
     /// Each change closes all connections.
     cuts: watch::Sender<u64>,
     /// Each change silences all connections.
-    silences: watch::Sender<()>,
+    silences: watch::Sender<Silence>,
     is_frozen: watch::Sender<bool>,
     hold: Mutex<Option<Hold>>,
+}
+
+/// The fate of the packets that a client sends on a silent connection.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Silence {
+    Acknowledged,
+    Dropped,
 }
 
 /// The order to hold a connection at one of the next requests.
@@ -71,7 +79,7 @@ impl Proxy {
             delay_micros: AtomicU64::new(0),
             lost_percent: AtomicU32::new(0),
             cuts: watch::Sender::new(0),
-            silences: watch::Sender::new(()),
+            silences: watch::Sender::new(Silence::Acknowledged),
             is_frozen: watch::Sender::new(false),
             hold: Mutex::default(),
         });
@@ -119,7 +127,13 @@ impl Proxy {
     /// Leaves all connections open, but forwards nothing more on them, as a firewall may do with
     /// idle ones. New ones work.
     pub fn silence(&self) {
-        self.faults.silences.send_replace(());
+        self.faults.silences.send_replace(Silence::Acknowledged);
+    }
+
+    /// Like [`silence`](Self::silence), but the client's kernel gets no acknowledgement either, as
+    /// if the host had vanished.
+    pub fn vanish(&self) {
+        self.faults.silences.send_replace(Silence::Dropped);
     }
 
     /// Holds back the data of all connections, also of new ones, until [`heal`](Self::heal).
@@ -176,6 +190,9 @@ async fn forward(mut client: TcpStream, server: SocketAddr, faults: Arc<Faults>)
         held = unless_frozen(requests(from_client, to_server, &faults), &faults) => held,
         () = unless_frozen(replies(from_server, to_client, &faults), &faults) => None,
         _ = silence.changed() => {
+            if *silence.borrow() == Silence::Dropped {
+                drop_all_packets(&client);
+            }
             cut.changed().await.ok();
             None
         }
@@ -185,6 +202,14 @@ async fn forward(mut client: TcpStream, server: SocketAddr, faults: Arc<Faults>)
         let requests = HeldRequests { bytes, server };
         _ = hold.connection.send(HeldConnection { client, requests });
     }
+}
+
+fn drop_all_packets(socket: &TcpStream) {
+    // One BPF instruction: keep zero bytes of the packet.
+    const RETURN: u16 = 0x06;
+    let filter = [SockFilter::new(RETURN, 0, 0, 0)];
+    let attached = SockRef::from(socket).attach_filter(&filter);
+    attached.expect("a socket takes a filter");
 }
 
 /// Runs `work` to its end, but does not poll it while the proxy is frozen.

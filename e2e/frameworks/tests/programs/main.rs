@@ -1,5 +1,6 @@
 //! Runs the programs of `docs/frameworks.md`.
 
+mod jsonrpsee;
 mod lambda;
 mod poem;
 
@@ -13,6 +14,7 @@ fn page_shows_each_program_as_it_is_compiled() {
     let compiled = [
         include_str!("../../src/bin/lambda.rs"),
         include_str!("../../src/poem.rs"),
+        include_str!("../../src/jsonrpsee.rs"),
     ];
     assert_eq!(shown, compiled);
 }

@@ -55,6 +55,12 @@ mod axum_service {
     include!(concat!(env!("OUT_DIR"), "/axum-service.rs"));
 }
 
+mod require_key {
+    mod tests;
+
+    include!(concat!(env!("OUT_DIR"), "/require-key.rs"));
+}
+
 mod tonic_pair {
     mod tests;
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, put};
 use axum::{Json, Router};
 use mainstay::Rng;
@@ -55,6 +55,8 @@ pub(crate) enum Mode {
     Busy,
     /// Applies each request, and responds with a 409 as if its outcome were unknown.
     Unknown,
+    /// Applies nothing, and redirects to a page that responds with 200.
+    Redirects,
 }
 
 #[derive(Default)]
@@ -113,6 +115,7 @@ impl Providers {
             .route("/catalogue", get(catalogue))
             .route("/{provider}/{key}", put(apply).delete(undo))
             .route("/modes/{provider}/{mode}", put(set_mode))
+            .route("/login", get("Please log in"))
             .route("/ledger", get(entries))
             .with_state(self.clone());
         tokio::spawn(axum::serve(listener, router).into_future());
@@ -128,6 +131,7 @@ impl Providers {
         match self.next_mode(provider) {
             Mode::Works => work.await,
             Mode::Fails | Mode::FailsOnce => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+            Mode::Redirects => Redirect::to("/login").into_response(),
             Mode::Hangs => {
                 work.await;
                 pending().await

@@ -150,6 +150,27 @@ async fn assert_409_is_retried(mode: &str) {
 }
 
 #[tokio::test]
+async fn redirect_is_neither_a_charge_nor_a_refund() {
+    let demo = Demo::start("0").await;
+    let shop = demo.replica.shop();
+    demo.set_mode("charges", "redirects").await;
+    let order = json(shop.order("ada", "tea")).await.unwrap();
+    let id = order["id"].as_str().unwrap();
+    let state = async || json(shop.look_up("ada", id)).await.unwrap()["state"].clone();
+
+    until("the refund has failed", async || {
+        assert_eq!(state().await, "pending");
+        let running = demo.replica.sagas("running").await;
+        let is_failed_undo = |saga: &Value| !saga["undoing"].is_null() && saga["reason"] != "";
+        running.iter().any(is_failed_undo)
+    })
+    .await;
+    assert_eq!(demo.lasting_effects().await, ["stock for ada"]);
+    demo.set_mode("charges", "works").await;
+    until("it is cancelled", async || state().await == "cancelled").await;
+}
+
+#[tokio::test]
 async fn catalogue_has_a_fallback_and_a_cache() {
     let demo = Demo::start("0").await;
     let shop = demo.replica.shop();

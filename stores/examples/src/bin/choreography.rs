@@ -13,17 +13,12 @@ mod books;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use bytes::Bytes;
 use deadpool_postgres::Pool;
-use mainstay::idempotency::{
-    ByMessageId, DoneOnly, Execution, IdempotencyConfig, IdempotencyLayer, Stored,
-};
 use mainstay::shutdown::{Shutdown, ShutdownConfig};
+use mainstay_postgres::Database;
 use mainstay_postgres::outbox::{Delivery, Message, Outbox, Relay, RelayConfig};
-use mainstay_postgres::{Database, PostgresStore};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tower::util::BoxCloneSyncService;
-use tower::{BoxError, ServiceBuilder, ServiceExt as _, service_fn};
+use tower::{BoxError, service_fn};
 
 use books::Action;
 
@@ -78,8 +73,6 @@ static REACTIONS: [Reaction; 5] = [
     },
 ];
 
-type Consumer = BoxCloneSyncService<Delivery, (), BoxError>;
-
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let url = std::env::args()
@@ -96,8 +89,8 @@ async fn main() -> Result<(), BoxError> {
     let (ends, ended) = unbounded_channel();
     let broker = Broker {
         consumers: HashMap::from([
-            (warehouse.name, warehouse.consumer()?),
-            (bank.name, bank.consumer()?),
+            (warehouse.name, warehouse.clone()),
+            (bank.name, bank.clone()),
         ]),
         ends,
     };
@@ -125,8 +118,6 @@ struct Service {
     name: &'static str,
     pool: Pool,
     outbox: Outbox,
-    /// The ids of the events that the service has reacted to.
-    keys: PostgresStore,
 }
 
 impl Service {
@@ -135,7 +126,6 @@ impl Service {
             name,
             pool: pool.clone(),
             outbox: Outbox::named(database, name)?,
-            keys: PostgresStore::new(database),
         })
     }
 
@@ -150,28 +140,16 @@ impl Service {
         Ok(())
     }
 
-    /// Returns a consumer that reacts once to each event, however often the event arrives.
-    fn consumer(&self) -> Result<Consumer, BoxError> {
-        let ids = ByMessageId::new(|event: &Delivery| Some(event.id().to_owned()));
-        // A reaction that failed was rolled back, so it may run again.
-        let config = IdempotencyConfig::at_least_once();
-        let keys = self.keys.clone();
-        let once = IdempotencyLayer::new(self.name, config, ids, DoneOnly::new(), keys)?;
-        let service = self.clone();
-        let consumer = ServiceBuilder::new()
-            .layer(once.single_tenant())
-            .layer(mainstay::error::layer())
-            .service_fn(move |event| service.clone().react(event))
-            .map_err(mainstay::Error::merge);
-        Ok(Consumer::new(consumer))
-    }
-
     /// Commits the effect, the next event and the id of this event in one transaction.
-    async fn react(self, event: Delivery) -> Result<(), BoxError> {
-        let reaction = reaction_to(&event).ok_or("an unknown event")?;
-        let order = order_of(&event)?;
+    async fn react(&self, event: &Delivery) -> Result<(), BoxError> {
+        let reaction = reaction_to(event).ok_or("an unknown event")?;
+        let order = order_of(event)?;
         let mut client = self.pool.get().await?;
         let transaction = client.transaction().await?;
+        // If the id were stored after the commit, a crash in between would repeat the effect.
+        if !books::receive(&transaction, self.name, event.id()).await? {
+            return Ok(());
+        }
 
         let has_succeeded = books::apply(&transaction, reaction.action, order).await?;
         let topic = if has_succeeded {
@@ -181,13 +159,6 @@ impl Service {
         };
         let next = Message::new(topic, order.to_string());
         self.outbox.stage(&transaction, next).await?;
-
-        // If the id were stored after the commit, a crash in between would repeat the effect.
-        let execution = Execution::current().ok_or("an event without an id")?;
-        let done = Stored::Record(Bytes::new());
-        self.keys
-            .finish_in(&transaction, execution.claim(), done)
-            .await?;
         transaction.commit().await?;
         Ok(())
     }
@@ -197,7 +168,7 @@ impl Service {
 #[derive(Clone)]
 struct Broker {
     /// By the name of the service.
-    consumers: HashMap<&'static str, Consumer>,
+    consumers: HashMap<&'static str, Service>,
     /// Gets the number of each order that has ended.
     ends: UnboundedSender<i32>,
 }
@@ -209,8 +180,8 @@ impl Broker {
             return Ok(());
         };
         let consumer = &self.consumers[reaction.service];
-        consumer.clone().oneshot(event.clone()).await?;
-        consumer.clone().oneshot(event).await?;
+        consumer.react(&event).await?;
+        consumer.react(&event).await?;
         // After an error, the relay sends the event again.
         if mainstay::Rng::thread().bits().is_multiple_of(10) {
             return Err("the acknowledgement was lost".into());

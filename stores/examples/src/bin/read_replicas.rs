@@ -20,7 +20,6 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::routing::get;
-use deadpool_postgres::{Manager, Pool};
 use http::header::{COOKIE, SET_COOKIE};
 use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::BodyExt as _;
@@ -29,6 +28,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use mainstay_postgres::Error;
 use mainstay_postgres::replicas::{Position, Replicas, ReplicasConfig};
+use mainstay_store_examples::{pool, with_parameter};
 use tokio::net::TcpListener;
 use tower::BoxError;
 
@@ -48,8 +48,9 @@ async fn main() -> Result<(), BoxError> {
     let primary = urls
         .next()
         .ok_or("give the URLs of a primary and of its replicas")?;
-    let replicas = urls.map(|url| pool(&url)).collect::<Result<Vec<_>, _>>()?;
-    let db = Replicas::new(pool(&primary)?, replicas, ReplicasConfig::default())?;
+    let replicas = urls.map(|url| pool(&with_parameter(&url, "target_session_attrs=read-only"), 8));
+    let replicas = replicas.collect::<Result<Vec<_>, _>>()?;
+    let db = Replicas::new(pool(&primary, 8)?, replicas, ReplicasConfig::default())?;
     let mut seen = Position::default();
     db.write(&mut seen, async |client| client.batch_execute(TABLE).await)
         .await?;
@@ -64,11 +65,6 @@ async fn main() -> Result<(), BoxError> {
         0 => Ok(()),
         _ => Err("a reload with cookies has missed its write".into()),
     }
-}
-
-fn pool(url: &str) -> Result<Pool, BoxError> {
-    let manager = Manager::new(url.parse()?, tokio_postgres::NoTls);
-    Ok(Pool::builder(manager).max_size(8).build()?)
 }
 
 /// Writes to the primary, which moves `seen` past the write.

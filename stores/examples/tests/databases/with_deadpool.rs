@@ -20,7 +20,7 @@ pub(crate) async fn create_tables(url: &str) {
 pub(crate) fn router(setup: Setup, url: &str) -> Router {
     _ = main; // It listens on a fixed port, so it is only compiled.
     let default_pool = || {
-        let manager = Manager::new(url.parse().unwrap(), NoTls);
+        let manager = deadpool_postgres::Manager::new(url.parse().unwrap(), tokio_postgres::NoTls);
         Pool::builder(manager).max_size(10).build().unwrap()
     };
     match setup {

@@ -8,7 +8,7 @@ include!(concat!(env!("OUT_DIR"), "/sqlx.rs"));
 mod short_wait {
     include!(concat!(env!("OUT_DIR"), "/sqlx-short-wait.rs"));
 
-    pub(super) fn open(url: &str) -> (PgPool, FunctionStack) {
+    pub(super) fn open(url: &str) -> (Pool, FunctionStack) {
         connect(url).unwrap()
     }
 }
@@ -19,7 +19,7 @@ pub(crate) async fn create_tables(url: &str) {
 
 pub(crate) fn router(setup: Setup, url: &str) -> Router {
     _ = main; // It listens on a fixed port, so it is only compiled.
-    let default_pool = || PgPool::connect_lazy(url).unwrap();
+    let default_pool = || Pool::connect_lazy(url).unwrap();
     match setup {
         Setup::NoStack => bare_router(default_pool()),
         Setup::RetriedTimeout => page_router((default_pool(), retried_timeout())),
@@ -29,7 +29,7 @@ pub(crate) fn router(setup: Setup, url: &str) -> Router {
     }
 }
 
-fn page_router(state: (PgPool, FunctionStack)) -> Router {
+fn page_router(state: (Pool, FunctionStack)) -> Router {
     let (pool, db) = state.clone();
     let read = move |Path(seconds): Path<f64>| async move {
         let result = db.run_if(is_busy, || read(&pool, seconds)).await;
@@ -41,11 +41,11 @@ fn page_router(state: (PgPool, FunctionStack)) -> Router {
         .with_state(state)
 }
 
-fn bare_router(pool: PgPool) -> Router {
-    let order = |State(pool): State<PgPool>, Path(id): Path<i64>, item: String| async move {
+fn bare_router(pool: Pool) -> Router {
+    let order = |State(pool): State<Pool>, Path(id): Path<i64>, item: String| async move {
         without_stack(sell(&pool, id, &item).await)
     };
-    let read = |State(pool): State<PgPool>, Path(seconds): Path<f64>| async move {
+    let read = |State(pool): State<Pool>, Path(seconds): Path<f64>| async move {
         without_stack(read(&pool, seconds).await)
     };
     Router::new()
@@ -54,7 +54,7 @@ fn bare_router(pool: PgPool) -> Router {
         .with_state(pool)
 }
 
-async fn read(pool: &PgPool, seconds: f64) -> Result<(), Error> {
+async fn read(pool: &Pool, seconds: f64) -> Result<(), Error> {
     let query = sqlx::query("SELECT pg_sleep($1)").bind(seconds);
     query.execute(pool).await.map(drop)
 }

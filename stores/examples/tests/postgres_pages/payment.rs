@@ -1,7 +1,7 @@
 //! The README's payment that is committed once.
 
 use mainstay_postgres::Database;
-use mainstay_store_tests::postgres;
+use mainstay_store_tests::{Proxy, postgres};
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt as _;
 
@@ -44,6 +44,12 @@ async fn rows(pool: &Pool, query: &str) -> u64 {
     pool.get().await.unwrap().execute(query, &[]).await.unwrap()
 }
 
+async fn until_blocked(pool: &Pool) {
+    while rows(pool, "SELECT FROM pg_locks WHERE NOT granted").await == 0 {
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
 #[tokio::test]
 async fn key_stays_free_after_a_404_and_a_failed_charge() {
     let engine = postgres(&[]).await;
@@ -55,7 +61,32 @@ async fn key_stays_free_after_a_404_and_a_failed_charge() {
     rows(&pool, TABLE).await;
     assert_eq!(order(&app, "/charges").await, (201, false));
     assert_eq!(order(&app, "/charges").await, (201, true));
+
+    let without_key = Request::post("/charges").body(axum::body::Body::empty());
+    let response = app.oneshot(without_key.unwrap()).await.unwrap();
+    assert_eq!(response.status(), 400);
     assert_eq!(rows(&pool, "SELECT FROM charges").await, 1);
+}
+
+#[tokio::test]
+#[ignore = "slow: `.ci/run failover` runs it"]
+async fn charge_commits_once_after_a_silent_failover() {
+    let engine = postgres(&[]).await;
+    let direct = pool(&engine).await;
+    let proxy = Proxy::new(engine.server.address()).await;
+    let url = format!("postgres://postgres@{}/postgres", proxy.address());
+    let app = shop(&mainstay_store_examples::pool(&url, 10).unwrap()).await;
+    rows(&direct, TABLE).await;
+    let blocker = direct.get().await.unwrap();
+    blocker.batch_execute("BEGIN; LOCK charges").await.unwrap();
+    let fail_over = async {
+        until_blocked(&direct).await;
+        proxy.silence();
+        blocker.batch_execute("COMMIT").await.unwrap();
+    };
+    let (response, ()) = tokio::join!(order(&app, "/charges"), fail_over);
+    assert_eq!(response, (201, false));
+    assert_eq!(rows(&direct, "SELECT FROM charges").await, 1);
 }
 
 #[tokio::test]
@@ -66,14 +97,9 @@ async fn slow_charge_commits_once_after_its_client_has_left() {
     rows(&pool, TABLE).await;
     let blocker = pool.get().await.unwrap();
     blocker.batch_execute("BEGIN; LOCK charges").await.unwrap();
-    let is_blocked = async {
-        while rows(&pool, "SELECT FROM pg_locks WHERE NOT granted").await == 0 {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
     tokio::select! {
         response = order(&app, "/charges") => panic!("the lock did not block {response:?}"),
-        () = is_blocked => {}
+        () = until_blocked(&pool) => {}
     }
 
     blocker.batch_execute("COMMIT").await.unwrap();

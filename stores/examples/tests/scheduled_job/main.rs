@@ -1,5 +1,6 @@
 //! Periodic jobs on real servers.
 
+mod many;
 mod page;
 mod stores;
 mod trial;

@@ -117,6 +117,15 @@ impl Pooler {
 
     /// The same for the server at `address`.
     pub(crate) async fn before(address: SocketAddr) -> Self {
+        Self::start_with(address, "").await
+    }
+
+    /// Starts a pooler that ignores these parameters of a login.
+    pub(crate) async fn ignoring(postgres: &Postgres, parameters: &str) -> Self {
+        Self::start_with(postgres.server.address(), parameters).await
+    }
+
+    async fn start_with(address: SocketAddr, ignored: &str) -> Self {
         let program = program("pgbouncer", &["/usr/sbin"]);
         let folder = tempfile::tempdir().unwrap();
         fs::set_permissions(folder.path(), Permissions::from_mode(0o777)).unwrap();
@@ -124,7 +133,8 @@ impl Pooler {
         let settings = format!(
             "[databases]\n* = host=127.0.0.1 port={to}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
              listen_port = {port}\nunix_socket_dir =\nauth_type = any\n\
-             pool_mode = transaction\ndefault_pool_size = 8\nmax_client_conn = 1000\n"
+             pool_mode = transaction\ndefault_pool_size = 8\nmax_client_conn = 1000\n\
+             ignore_startup_parameters = {ignored}\n"
         );
         let settings = settings.replace("* = ", "postgres = user=postgres client_encoding=UTF8 ");
         let path = folder.path().join("pgbouncer.ini");

@@ -1,14 +1,16 @@
 //! The tables of a shop, a warehouse and a bank. No transaction writes those of two services.
 
-use deadpool_postgres::{Manager, Pool};
+use deadpool_postgres::Pool;
 use mainstay_postgres::{Database, Tables};
-use tokio_postgres::{Config, NoTls, Transaction};
+use mainstay_store_examples::{pool, with_parameter};
+use tokio_postgres::Transaction;
 use tower::BoxError;
 
 pub(crate) const ORDERS: i32 = 40;
 
 /// Each fifth customer has no money, and each seventh order has no address.
 const TABLES: &str = "
+CREATE TABLE received (service text, event text, PRIMARY KEY (service, event));
 CREATE TABLE orders (id integer PRIMARY KEY);
 CREATE TABLE stock AS SELECT id, 0 AS reserved, 0 AS shipped FROM generate_series(1, 40) id;
 CREATE TABLE accounts AS SELECT id, 0 AS charged, id % 5 > 0 AS has_money FROM stock";
@@ -26,17 +28,10 @@ pub(crate) enum Action {
 
 /// Connects to the server, with all tables in `schema`.
 pub(crate) fn connect(url: &str, schema: &str) -> Result<(Pool, Database), BoxError> {
-    let mut config: Config = url.parse()?;
-    let url_options = config.get_options().unwrap_or_default();
-    config.options(format!("{url_options} -c search_path={schema}"));
-    let pool = || {
-        Pool::builder(Manager::new(config.clone(), NoTls))
-            .max_size(8)
-            .build()
-    };
-    // The stores get their own pool, so that a key never waits for a handler's connection.
-    let database = Database::new(pool()?).tables(Tables::new(schema, "")?);
-    Ok((pool()?, database))
+    let url = with_parameter(url, &format!("options=-csearch_path%3D{schema}"));
+    // The relays get their own pool, so that they never wait for a handler's connection.
+    let database = Database::new(pool(&url, 8)?).tables(Tables::new(schema, "")?);
+    Ok((pool(&url, 8)?, database))
 }
 
 /// Returns the name of a schema for this run.
@@ -48,6 +43,16 @@ pub(crate) async fn create(pool: &Pool) -> Result<(), BoxError> {
     let client = pool.get().await?;
     client.batch_execute(TABLES).await?;
     Ok(())
+}
+
+/// Records that a service has received an event. Returns false for a duplicate, however late.
+pub(crate) async fn receive(
+    transaction: &Transaction<'_>,
+    service: &str,
+    event: &str,
+) -> Result<bool, BoxError> {
+    let insert = "INSERT INTO received VALUES ($1, $2) ON CONFLICT DO NOTHING";
+    Ok(transaction.execute(insert, &[&service, &event]).await? == 1)
 }
 
 /// Applies an action. Returns false if it is declined. A second call would apply it again.

@@ -3,6 +3,7 @@
 //! The short test blocks the queries with a lock and waits for events, so the speed of the machine
 //! does not matter. The long test sends steady traffic, and runs only with `--ignored`.
 
+mod failover;
 mod program;
 mod shop;
 
@@ -41,7 +42,7 @@ async fn blocked_pool_charges_each_order_once() {
 #[tokio::test]
 async fn surge_behind_pgbouncer_charges_each_order_once() {
     let postgres = Postgres::start().await;
-    let pooler = Pooler::start(&postgres).await;
+    let pooler = Pooler::ignoring(&postgres, "options").await;
     let shop = Shop::open_behind(&pooler, postgres.server.address()).await;
     let clients = shop.pay(0..300, Duration::from_millis(2));
     shop.assert_one_charge_each(clients, 300).await;
@@ -52,12 +53,11 @@ async fn order_is_charged_once_after_a_statement_timeout() {
     let postgres = Postgres::start().await;
     join_all(DRIVERS.map(async |driver| {
         let shop = Shop::open(postgres.server.address(), driver, "limit", 0).await;
-        // The handlers' pool has not connected yet, so it gets this limit.
-        let limit = format!("ALTER DATABASE limit_{driver} SET statement_timeout = '2s'");
-        shop.execute(&limit).await;
         shop.execute("BEGIN; LOCK TABLE charges").await;
         let responses = join_all((0..5).map(|order| shop.handler_response(order))).await;
         assert_eq!(responses, ["503"; 5], "{driver}");
+        // The client's own timeout would leave these statements waiting.
+        shop.assert_no_query_waits().await;
         shop.execute("COMMIT").await;
         let clients = shop.pay(0..5, AT_ONCE);
         shop.assert_one_charge_each(clients, 5).await;
@@ -80,10 +80,11 @@ async fn order_is_charged_once_after_a_deadlock() {
 }
 
 #[tokio::test]
-async fn order_is_charged_once_after_a_lost_connection() {
+async fn order_needs_a_key_and_survives_a_lost_connection() {
     let postgres = Postgres::start().await;
     join_all(DRIVERS.map(async |driver| {
         let shop = Shop::open(postgres.server.address(), driver, "lost", 0).await;
+        assert_eq!(shop.status_without_key().await, 400, "{driver}");
         shop.block_queries().await;
         let disconnect = shop.disconnect_blocked_charge();
         let (response, ()) = tokio::join!(shop.handler_response(0), disconnect);
@@ -143,7 +144,7 @@ async fn commit_that_returns_57014_keeps_its_key() {
 
 /// Without the separate pool, no request reaches the handler. Without `release_key`, no retry does.
 async fn blocked_batch_job(server: SocketAddr, driver: &str) {
-    let shop = Shop::open(server, driver, "batch", POOL).await;
+    let shop = Shop::open_without_limit(server, driver, "batch", POOL).await;
     shop.block_queries().await;
     shop.wait_for_exhausted_pool().await;
     let clients = shop.pay(0..5, AT_ONCE);
@@ -164,7 +165,7 @@ async fn surge_of_blocked_queries(server: SocketAddr, driver: &str) {
 
 /// The clients have left, so only the registry makes the process wait for their handlers.
 async fn shutdown_with_blocked_queries(server: SocketAddr, driver: &str) {
-    let mut shop = Shop::open(server, driver, "shutdown", 0).await;
+    let mut shop = Shop::open_without_limit(server, driver, "shutdown", 0).await;
     shop.block_queries().await;
     let mut clients = shop.pay(0..20, AT_ONCE);
     shop.wait_for_exhausted_pool().await;
@@ -196,7 +197,7 @@ async fn long_overload_charges_each_order_once() {
 
 /// 26 workers wait for 10 connections with queries of 0.5 s, so each wait takes about 1.3 s.
 async fn endless_batch_job(server: SocketAddr, driver: &str) {
-    let shop = Shop::open(server, driver, "batch", POOL + 26).await;
+    let shop = Shop::open_without_limit(server, driver, "batch", POOL + 26).await;
     let clients = shop.pay(0..60, Duration::from_millis(300));
     shop.assert_one_charge_each(clients, 60).await;
 }
@@ -209,7 +210,7 @@ async fn surge_of_twice_the_capacity(server: SocketAddr, driver: &str) {
 }
 
 async fn slow_queries_beyond_the_lease(server: SocketAddr, driver: &str) {
-    let shop = Shop::open(server, driver, "slow", 0).await;
+    let shop = Shop::open_without_limit(server, driver, "slow", 0).await;
     shop.delay_charges(6.0).await;
     let clients = shop.pay(0..225, Duration::from_millis(200));
     sleep(Duration::from_secs(45)).await;
@@ -218,7 +219,7 @@ async fn slow_queries_beyond_the_lease(server: SocketAddr, driver: &str) {
 }
 
 async fn shutdown_with_slow_queries(server: SocketAddr, driver: &str) {
-    let mut shop = Shop::open(server, driver, "shutdown", 0).await;
+    let mut shop = Shop::open_without_limit(server, driver, "shutdown", 0).await;
     shop.delay_charges(6.0).await;
     let clients = shop.pay(0..100, Duration::from_millis(200));
     sleep(Duration::from_secs(20)).await;

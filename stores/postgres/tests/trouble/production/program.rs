@@ -66,7 +66,8 @@ async fn process() {
 fn readme_starts_with_the_tested_program() {
     fn imports_and_code(program: &str) -> (BTreeSet<&str>, Vec<&str>) {
         let lines = program.lines().filter(|line| !line.is_empty());
-        let (imports, code): (Vec<_>, _) = lines.partition(|line| line.starts_with("use "));
+        let is_head = |line: &&str| line.starts_with("use ") || line.starts_with("const ");
+        let (imports, code): (Vec<_>, _) = lines.partition(is_head);
         (imports.into_iter().collect(), code)
     }
 

@@ -20,7 +20,7 @@ async fn serve(address: &str, url: &str, app_pool: Pool) -> Result<(), BoxError>
     let store = PostgresStore::new(&database);
     let cleanup = store.remove_expired_every(Duration::from_secs(60));
     let config = IdempotencyConfig::default();
-    let keys = IdempotencyLayer::http("payments", config, store)?.scope(scope);
+    let keys = IdempotencyLayer::http("payments", config, store)?.scope(scope).required();
 
     // 2. A bulkhead admits 1.5 times the size of `app_pool`, and queues the rest.
     let max_wait = Duration::from_secs(8);

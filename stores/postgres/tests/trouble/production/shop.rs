@@ -51,29 +51,48 @@ struct Clients {
 
 impl Shop {
     pub(super) async fn open(server: SocketAddr, driver: &str, case: &str, workers: u8) -> Self {
+        Self::open_through(server, server, driver, case, workers, "").await
+    }
+
+    /// The URL lifts the limit on statements, so a blocked query keeps its connection.
+    pub(super) async fn open_without_limit(
+        server: SocketAddr,
+        driver: &str,
+        case: &str,
+        workers: u8,
+    ) -> Self {
+        let query = "?options=-c%20statement_timeout%3D0";
+        Self::open_through(server, server, driver, case, workers, query).await
+    }
+
+    /// The program reaches the database at `route`, with `query` in its URL.
+    pub(super) async fn open_through(
+        server: SocketAddr,
+        route: SocketAddr,
+        driver: &str,
+        case: &str,
+        workers: u8,
+        query: &str,
+    ) -> Self {
         let name = format!("{case}_{driver}");
         let create = format!("CREATE DATABASE {name}");
         let owner = connect(server, "postgres").await;
         owner.batch_execute(&create).await.unwrap();
         let admin = connect(server, &name).await;
-        Self::start(admin, server, name, driver, workers).await
+        let url = format!("postgres://postgres@{route}/{name}{query}");
+        Self::start(admin, &url, name, driver, workers).await
     }
 
     /// Runs the program with deadpool. The pooler serves only the database `postgres` of `server`.
     pub(super) async fn open_behind(pooler: &Pooler, server: SocketAddr) -> Self {
         let name = "postgres".to_owned();
         let admin = connect(server, &name).await;
-        Self::start(admin, pooler.server.address(), name, "deadpool", 0).await
+        let url = format!("postgres://postgres@{}/{name}", pooler.server.address());
+        Self::start(admin, &url, name, "deadpool", 0).await
     }
 
-    /// Creates the tables, and starts the program with the database `name` of `server`.
-    async fn start(
-        admin: Client,
-        server: SocketAddr,
-        name: String,
-        driver: &str,
-        workers: u8,
-    ) -> Self {
+    /// Creates the tables, and starts the program.
+    async fn start(admin: Client, url: &str, name: String, driver: &str, workers: u8) -> Self {
         admin.batch_execute(TABLES).await.unwrap();
 
         let port = free_port();
@@ -81,7 +100,7 @@ impl Shop {
             .args([
                 format!("SHOP_DRIVER={driver}"),
                 format!("SHOP_ADDRESS=127.0.0.1:{port}"),
-                format!("SHOP_DATABASE=postgres://postgres@{server}/{name}"),
+                format!("SHOP_DATABASE={url}"),
                 format!("SHOP_BATCH_WORKERS={workers}"),
             ])
             .args([std::env::current_exe().unwrap()])
@@ -159,6 +178,12 @@ impl Shop {
         timeout(PATIENCE, attempts).await.unwrap()
     }
 
+    pub(super) async fn status_without_key(&self) -> u16 {
+        let request = self.clients.http.post(&self.clients.url);
+        let response = request.bearer_auth("acme-token").body("7").send().await;
+        response.unwrap().status().as_u16()
+    }
+
     pub(super) async fn charges(&self) -> i64 {
         count(&self.admin, "charges").await
     }
@@ -167,6 +192,12 @@ impl Shop {
     pub(super) async fn delay_charges(&self, seconds: f64) {
         let update = format!("UPDATE delays SET seconds = {seconds} WHERE query = 'charge'");
         self.admin.batch_execute(&update).await.unwrap();
+    }
+
+    pub(super) async fn assert_no_query_waits(&self) {
+        let waiting = "pg_locks JOIN pg_database ON oid = database
+            WHERE datname = current_database() AND NOT granted";
+        assert_eq!(count(&self.admin, waiting).await, 0);
     }
 
     pub(super) async fn wait_for_exhausted_pool(&self) {

@@ -1,0 +1,68 @@
+//! The row of `docs/guide/7-job.md` for a service with many jobs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use deadpool_postgres::{Object, Pool};
+use mainstay::coordination::{ElectionConfig, LeaderElection};
+use mainstay::schedule::{PeriodicJob, Schedule};
+use mainstay::shutdown::{Shutdown, ShutdownConfig};
+use mainstay_postgres::{Database, PostgresLease, PostgresStore};
+use mainstay_store_examples::pool;
+use mainstay_store_tests::{Proxy, postgres};
+use tokio::sync::Semaphore;
+use tower::BoxError;
+
+use crate::{eventually, ready_pool};
+
+const JOBS: u64 = 150;
+
+async fn report(pool: &Pool, permits: &Semaphore, name: &str) -> Result<(), BoxError> {
+    let _permit = permits.acquire().await?;
+    let client = Object::take(pool.get().await?);
+    let insert = "INSERT INTO runs SELECT $1 FROM pg_sleep(2)";
+    client.execute(insert, &[&name]).await?;
+    Ok(())
+}
+
+/// Without the permits, the runs would use up the server's connections.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: `.ci/run failover` runs it"]
+async fn many_jobs_run_once_with_a_pool_for_their_leases() {
+    let engine = postgres(&["max_connections=50"]).await;
+    let direct = ready_pool(engine.server.address()).await;
+    let client = direct.get().await.unwrap();
+    let table = "CREATE TABLE runs (job text)";
+    client.batch_execute(table).await.unwrap();
+    let proxy = Proxy::new(engine.server.address()).await;
+    proxy.delay(Duration::from_millis(1));
+    let url = format!("postgres://postgres@{}", proxy.address());
+    let work = pool(&url, 10).unwrap();
+    let records = Database::new(work.clone());
+    let leases = Database::new(pool(&url, 10).unwrap());
+    records.migrate().await.unwrap();
+
+    let all_have_run = async move {
+        let runs = async || client.execute("SELECT DISTINCT job FROM runs", &[]).await;
+        eventually(async || runs().await.unwrap() == JOBS).await;
+    };
+    let mut shutdown = Shutdown::on(all_have_run, ShutdownConfig::default()).unwrap();
+    let permits = Arc::new(Semaphore::new(15));
+    for number in 0..JOBS {
+        let name = format!("job-{number}");
+        let lease = PostgresLease::new(&leases, name.clone()).unwrap();
+        let election = LeaderElection::new(name.clone(), lease, ElectionConfig::default());
+        let (daily, window) = (Duration::from_hours(24), Duration::from_hours(7 * 24));
+        let store = PostgresStore::new(&records);
+        let job = PeriodicJob::catching_up(name.clone(), Schedule::every(daily), store, window);
+        let (work, permits) = (work.clone(), Arc::clone(&permits));
+        let run = async move |_, _| report(&work, &permits, &name).await;
+        shutdown = shutdown.job(&election.unwrap(), job.unwrap(), run);
+    }
+    shutdown.run().await.unwrap();
+
+    let client = direct.get().await.unwrap();
+    assert_eq!(client.execute("SELECT FROM runs", &[]).await.unwrap(), JOBS);
+    let log = std::fs::read_to_string(engine.folder.path().join("log")).unwrap();
+    assert!(!log.contains("too many clients"));
+}
