@@ -2,7 +2,7 @@
 
 use mainstay_postgres::Database;
 use mainstay_store_tests::{Proxy, postgres};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tower::ServiceExt as _;
 
 use crate::{PATIENCE, pool};

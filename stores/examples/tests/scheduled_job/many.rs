@@ -11,11 +11,13 @@ use mainstay_postgres::{Database, PostgresLease, PostgresStore};
 use mainstay_store_examples::pool;
 use mainstay_store_tests::{Proxy, postgres};
 use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
 use tower::BoxError;
 
-use crate::{eventually, ready_pool};
+use crate::ready_pool;
 
 const JOBS: u64 = 150;
+const FINISHED_JOBS: &str = "SELECT DISTINCT job FROM runs";
 
 async fn report(pool: &Pool, permits: &Semaphore, name: &str) -> Result<(), BoxError> {
     let _permit = permits.acquire().await?;
@@ -43,8 +45,9 @@ async fn many_jobs_run_once_with_a_pool_for_their_leases() {
     records.migrate().await.unwrap();
 
     let all_have_run = async move {
-        let runs = async || client.execute("SELECT DISTINCT job FROM runs", &[]).await;
-        eventually(async || runs().await.unwrap() == JOBS).await;
+        while client.execute(FINISHED_JOBS, &[]).await.unwrap() < JOBS {
+            sleep(Duration::from_millis(100)).await;
+        }
     };
     let mut shutdown = Shutdown::on(all_have_run, ShutdownConfig::default()).unwrap();
     let permits = Arc::new(Semaphore::new(15));
@@ -59,7 +62,8 @@ async fn many_jobs_run_once_with_a_pool_for_their_leases() {
         let run = async move |_, _| report(&work, &permits, &name).await;
         shutdown = shutdown.job(&election.unwrap(), job.unwrap(), run);
     }
-    shutdown.run().await.unwrap();
+    let ended = timeout(Duration::from_mins(2), shutdown.run()).await;
+    ended.expect("some jobs have not run").unwrap();
 
     let client = direct.get().await.unwrap();
     assert_eq!(client.execute("SELECT FROM runs", &[]).await.unwrap(), JOBS);
