@@ -1,5 +1,3 @@
-use std::time::Duration;
-
 use jsonrpsee_core::{client::ClientT, rpc_params};
 use jsonrpsee_server::RpcModule;
 use mainstay::trace::TraceContext;
@@ -13,12 +11,14 @@ async fn refused_call_is_retried_and_passes_the_servers_stack() {
     drop(free);
     let mut methods = RpcModule::new(());
     let has_trace = async |_, _, _| TraceContext::current().is_some();
-    methods.register_async_method("has_trace", has_trace).unwrap();
+    methods
+        .register_async_method("has_trace", has_trace)
+        .unwrap();
 
     let client = client(&format!("http://{address}")).unwrap();
     // The first attempt begins before the server listens.
     let start_late = async {
-        tokio::time::sleep(Duration::from_micros(1)).await;
+        tokio::task::yield_now().await;
         serve(&address, methods).await
     };
     tokio::select! {

@@ -2,10 +2,9 @@ use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use futures::{StreamExt as _, stream};
-use mainstay::Executed;
 use tokio::time::{Instant, sleep};
 
-use super::{import_item, import_stack};
+use super::{import_item, import_stack, may_requeue};
 use crate::ms;
 
 #[tokio::test(start_paused = true)]
@@ -24,7 +23,7 @@ async fn slow_or_interrupted_write_runs_once() {
         let result = import_item(&import_stack().unwrap(), write).await;
         assert_eq!(writes.load(Relaxed), 1, "{millis} ms");
         assert_eq!(result.is_ok(), succeeds, "{millis} ms");
-        let is_requeued = result.is_err_and(|error| error.executed() == Executed::No);
+        let is_requeued = result.is_err_and(|error| may_requeue(&error));
         assert!(!is_requeued, "{millis} ms");
     }
 }
@@ -33,7 +32,7 @@ async fn slow_or_interrupted_write_runs_once() {
 async fn write_that_never_connects_may_be_requeued() {
     let write = || async { Err(ErrorKind::ConnectionRefused.into()) };
     let result = import_item(&import_stack().unwrap(), write).await;
-    assert_eq!(result.unwrap_err().executed(), Executed::No);
+    assert!(may_requeue(&result.unwrap_err()));
 }
 
 /// Imports 1,000 rows of 50 ms each, with ten workers. Returns the number of imported rows.
