@@ -29,7 +29,10 @@ pub(crate) enum Habit {
     Limits(u64),
     /// Responds with a 503, and `Retry-After` with a date that is up to 59 seconds ahead.
     LimitsByDate(u64),
+    /// Sends nothing until the sender closes the connection.
     Hangs,
+    /// Hangs, but accepts the event as soon as the customer heals.
+    Holds,
     /// Sends a byte of a header each second.
     Trickles,
     Disconnects,
@@ -117,7 +120,7 @@ impl Customers {
         format!("http://{}/customers/{customer}", self.address(customer))
     }
 
-    /// Makes all customers accept their events, also those whose request hangs.
+    /// Makes all customers accept their further requests.
     pub(crate) fn heal(&self) {
         self.state.is_healed.send_replace(true);
     }
@@ -160,7 +163,7 @@ async fn serve(mut connection: Connection, state: Arc<State>) -> io::Result<()> 
             is_open: true,
         });
         let mut result = respond(&mut connection, customer, habit, &state).await;
-        if habit == Habit::Hangs && result.is_ok() {
+        if habit == Habit::Holds && result.is_ok() {
             state.requests.lock().unwrap()[index].habit = Habit::HEALTHY;
             result = respond(&mut connection, customer, Habit::HEALTHY, &state).await;
         }
@@ -192,7 +195,8 @@ async fn read_request(connection: &mut Connection) -> io::Result<(String, String
     Ok((head, String::from_utf8(body).unwrap()))
 }
 
-/// Returns an error if the connection has ended. A hang returns `Ok` when the customer heals.
+/// Returns an error if the connection has ended. `Holds` sends nothing, and returns `Ok` when the
+/// customer heals.
 async fn respond(
     connection: &mut Connection,
     customer: usize,
@@ -216,6 +220,10 @@ async fn respond(
             )
         }
         Habit::Hangs => {
+            connection.read_u8().await?;
+            panic!("the sender has not waited for the response");
+        }
+        Habit::Holds => {
             let mut is_healed = state.is_healed.subscribe();
             return tokio::select! {
                 _ = is_healed.wait_for(|is_healed| *is_healed) => Ok(()),

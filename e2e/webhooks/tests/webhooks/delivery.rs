@@ -79,7 +79,7 @@ async fn events_keep_their_order_and_id_through_failures() {
 
 #[tokio::test]
 async fn shutdown_completes_the_running_request() {
-    let mut world = World::new(&[Habit::Hangs]).await;
+    let mut world = World::new(&[Habit::Holds]).await;
     let mut sender = world.start_sender().await;
     world.stage([0]).await;
     let has_arrived = async || !world.customers.requests().is_empty();
@@ -97,7 +97,7 @@ async fn shutdown_completes_the_running_request() {
 #[tokio::test]
 async fn lack_of_open_files_loses_no_event() {
     const CUSTOMERS: usize = 60;
-    let mut world = World::new(&[Habit::Hangs; CUSTOMERS]).await;
+    let mut world = World::new(&[Habit::Holds; CUSTOMERS]).await;
     let sender = world.start_sender().await;
     sender.limit_open_files(50);
     world.stage(0..CUSTOMERS).await;
