@@ -41,14 +41,11 @@ async fn events_wait_for_a_missing_row_or_a_corrected_url() {
 
 #[tokio::test]
 async fn warning_and_stored_error_have_no_secret_of_a_url() {
-    let habits = [
-        Habit::Disconnects,
-        Habit::Responds(500),
-        Habit::HEALTHY,
-        Habit::HEALTHY,
-    ];
+    // The relay removes the secrets of a whole URL itself, but not those of one without `://`.
+    let starts = ["http://", "ftp://", "//", ""];
+    let habits = [Habit::Disconnects; 4];
     let mut world = World::new(&habits).await;
-    for (customer, start) in ["http://", "http://", "ftp://", "//"].iter().enumerate() {
+    for (customer, start) in starts.iter().enumerate() {
         let address = world.customers.address(customer);
         let path = format!("customers/{customer}/{SECRET}?token={SECRET}");
         let url = format!("{start}user:{SECRET}@{address}/{path}");
