@@ -28,6 +28,7 @@ MAIN = "breaker bulkhead coordination idempotency layers retry servers status te
 CHAPTERS = "1-stack 2-http-client 3-sdk 4-axum 5-payment 6-outages 7-job 8-tonic 9-deploy"
 PAGES = ["README.md", *(f"docs/{name}.md" for name in MAIN.split())]
 PAGES += [f"docs/guide/{name}.md" for name in CHAPTERS.split()]
+PAGES += ["stores/postgres/README.md", "stores/postgres/docs/webhooks.md"]
 SHORT = "timeout retry breaker bulkhead idempotency trace six_layers quorum"
 EXAMPLES = [f"examples/{name}.rs" for name in SHORT.split()]
 WHOLE_CHAPTERS = ["docs/guide/4-axum.md", "docs/guide/5-payment.md"]
@@ -105,6 +106,8 @@ def dependencies(introduction: str, program: str) -> Dependencies:
         for feature in TOKIO_FEATURE.findall(introduction):
             lines["tokio"]["features"].append(feature)
     lines["mainstay"]["path"] = "../mainstay"
+    if "mainstay-postgres" in lines:
+        lines["mainstay-postgres"]["path"] = "../mainstay/stores/postgres"
     for line in lines.values():
         if "path" in line:
             line["path"] = line["path"].replace("../mainstay", str(ROOT))
@@ -140,6 +143,8 @@ def program_of(page: str) -> Program:
     name = Path(page).stem.lower()
     if page.startswith("docs/guide/"):
         name = f"chapter-{name}"
+    if page.startswith("stores/postgres/"):
+        name = f"postgres-{name}"
     if heading:
         lines = text.partition("```rust")[0] if page.startswith("docs/guide/") else ""
         text = lines + text[text.index(f"# {heading}\n") :]
