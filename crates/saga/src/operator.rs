@@ -75,8 +75,11 @@ impl<T: Serialize + DeserializeOwned + 'static, L: SagaLog> Runner<T, L> {
         Ok(stuck.await?.into_iter().map(describe).collect())
     }
 
-    /// Tries the step or the undo of a stuck saga again, with a new time for its retries. It
-    /// asserts nothing, so it is always safe. Returns false if the saga is not stuck.
+    /// Tries the step or the undo of a stuck saga again, with a new time for its retries. Returns
+    /// false if the saga is not stuck.
+    ///
+    /// **Retry only while the participants keep their keys.** After that, a resent step runs again,
+    /// so look its key up instead.
     ///
     /// # Errors
     /// As [`inspect`](Self::inspect).

@@ -118,7 +118,7 @@ async fn enter(transaction: &Transaction<'_>, payment: &Payment) -> Result<i64, 
     } = payment;
     let trace_id = TraceContext::current().map(|trace| trace.trace_id().to_string());
     let insert = "INSERT INTO entries (payment, account, cents, trace_id)
-        VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING RETURNING id";
+        VALUES ($1, $2, $3, $4) ON CONFLICT (payment) DO NOTHING RETURNING id";
     let new = transaction
         .query_opt(insert, &[id, account, cents, &trace_id])
         .await;

@@ -170,8 +170,11 @@ async fn killed_consumer_books_each_payment_once() {
     let database = world.connect().await;
     assert!(world.stop_consumer(Signal::TERM).success());
     // The unique column would hide a payment that the layers have run twice.
-    let no_index = "ALTER TABLE entries DROP CONSTRAINT entries_payment_key";
-    database.batch_execute(no_index).await.unwrap();
+    let log_runs = "CREATE TABLE runs (payment text);
+        CREATE FUNCTION log() RETURNS trigger LANGUAGE plpgsql AS
+            'BEGIN INSERT INTO runs VALUES (NEW.payment); RETURN NEW; END';
+        CREATE TRIGGER log BEFORE INSERT ON entries FOR EACH ROW EXECUTE FUNCTION log()";
+    database.batch_execute(log_runs).await.unwrap();
     // Half of the duplicates arrive while their payment runs, and the others after all payments.
     let at_once = (1..=PAYMENTS).flat_map(|number| vec![number; 1 + usize::from(number % 2 == 0)]);
     for number in at_once.chain((1..=PAYMENTS).step_by(2)) {
@@ -204,6 +207,8 @@ async fn killed_consumer_books_each_payment_once() {
         assert_eq!(earlier, None, "payment {number} was booked twice");
     }
     assert_eq!(entries.len(), 1000);
+    let runs = database.execute("SELECT FROM runs", &[]).await.unwrap();
+    assert_eq!(runs, 1000);
 
     let receipts = world.messages("receipts").await;
     let mut counts: HashMap<String, u32> = HashMap::new();
@@ -305,6 +310,12 @@ async fn locked_table_leaves_no_query_behind() {
 async fn duplicate_after_its_key_has_expired_books_nothing() {
     let world = World::start().await;
     let database = world.connect().await;
+    // The table of 0.5.0, with the changelog's repair.
+    let old_table = "ALTER TABLE entries DROP CONSTRAINT entries_payment_key";
+    database.batch_execute(old_table).await.unwrap();
+    let mut quotes = include_str!("../../../CHANGELOG.md").split('`');
+    let repair = quotes.find(|quote| quote.ends_with("ON entries (payment)"));
+    database.batch_execute(repair.unwrap()).await.unwrap();
     for cents in [500, 500, 900] {
         let message = payment("first", "acme", cents);
         world.publish(HeaderMap::new(), message).await;

@@ -288,7 +288,7 @@ impl<B: Books> Steps<B> {
         if self.is_booked(step).await? {
             return Ok(());
         }
-        provider.delete(step.key()).await?.error_for_status()?;
+        accepted(provider.delete(step.key()).await?, &[])?;
         Ok(())
     }
 

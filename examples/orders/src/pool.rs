@@ -21,9 +21,10 @@ pub(crate) fn pool(url: &str, size: u32) -> Result<Pool, BoxError> {
 
     let server: PgConnectOptions = url.parse()?;
     let own = server.get_options().unwrap_or_default();
+    let limit = STATEMENT.as_millis();
     let mut limits = vec![
-        ("statement_timeout", STATEMENT.as_millis()),
-        ("idle_in_transaction_session_timeout", 5000),
+        ("statement_timeout", limit),
+        ("idle_in_transaction_session_timeout", 3 * limit),
     ];
     limits.retain(|(name, _)| !own.contains(name));
     let options = sqlx::postgres::PgPoolOptions::new()

@@ -106,8 +106,7 @@ async fn log_in(options: &PgConnectOptions) -> Result<(), BoxError> {
 /// Sends one message of the outbox. After a crash it is sent again, with the same id.
 async fn deliver(broker: Provider, delivery: Delivery) -> Result<(), BoxError> {
     let json = delivery.message().payload().to_vec();
-    broker.put(delivery.id(), json).await?.error_for_status()?;
-    Ok(())
+    broker.publish(delivery.id(), json).await
 }
 
 /// The tables of `schema.sql`.

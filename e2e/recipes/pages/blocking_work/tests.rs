@@ -19,6 +19,7 @@ const INVOICES: u64 = 60;
 /// Each test has its own range of invoices.
 static SENT: Mutex<Vec<u64>> = Mutex::new(Vec::new());
 
+#[expect(clippy::disallowed_methods, reason = "the work must block its thread")]
 pub(super) fn send(invoice: u64) {
     std::thread::sleep(ms(40));
     SENT.lock().unwrap().push(invoice);

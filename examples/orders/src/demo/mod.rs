@@ -103,7 +103,7 @@ impl Books for Memory {
             .entry(id.to_owned())
             .or_insert_with(|| order.clone());
         let json = serde_json::to_vec(order)?;
-        self.broker.put(id, json).await?.error_for_status()?;
+        self.broker.publish(id, json).await?;
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! All connections of the program go silent, and the same address accepts new ones.
+//! The program replaces connections that have gone silent, but waits for those that only pause.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use mainstay_store_tests::Proxy;
 use tokio::time::sleep;
 
 use super::program::POOL;
-use super::{AT_ONCE, DRIVERS, Postgres, Shop};
+use super::{AT_ONCE, DRIVERS, ONLY_CHARGES_WAIT, Postgres, Shop};
 
 /// After this time, each new payment must succeed at its first attempt.
 const RECOVERY: Duration = Duration::from_secs(25);
@@ -55,4 +55,50 @@ async fn fail_over(server: SocketAddr, driver: &str, case: &str, fail: fn(&Proxy
     assert_eq!(later, ["201"; 10], "{case} with {driver}");
     meanwhile.join_all().await;
     shop.assert_one_charge_each(clients, 40).await;
+}
+
+/// The server must not end the transactions, because their commits would fail with a used key.
+#[tokio::test]
+#[ignore = "slow: `.ci/run failover` runs it"]
+async fn silent_pause_of_the_network_loses_no_payment() {
+    let postgres = Postgres::start().await;
+    let server = postgres.server.address();
+    join_all(DRIVERS.map(async |driver| {
+        let proxy = Proxy::new(server).await;
+        let shop = Shop::open_through(server, proxy.address(), driver, "pause", 0, "").await;
+        shop.block_queries().await;
+        let clients = shop.pay(0..POOL.into(), AT_ONCE);
+        shop.wait_for_exhausted_pool().await;
+        proxy.freeze();
+        shop.unblock_queries().await;
+        pause(7).await;
+        proxy.heal();
+        shop.assert_one_charge_each(clients, POOL.into()).await;
+    }))
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "slow: `.ci/run failover` runs it"]
+async fn commit_waits_for_a_silent_standby() {
+    let settings = [
+        "synchronous_standby_names=absent",
+        "synchronous_commit=local",
+    ];
+    let postgres = Postgres::start_with(&settings).await;
+    join_all(DRIVERS.map(async |driver| {
+        let shop = Shop::open(postgres.server.address(), driver, "standby", 0).await;
+        shop.execute(ONLY_CHARGES_WAIT).await;
+        let end_the_wait = async {
+            pause(25).await;
+            shop.interrupt_commit("pg_cancel_backend").await;
+        };
+        let (response, ()) = tokio::join!(shop.handler_response(1), end_the_wait);
+        assert_eq!(response, "201", "{driver}");
+    }))
+    .await;
+}
+
+async fn pause(seconds: u64) {
+    sleep(Duration::from_secs(seconds)).await;
 }

@@ -23,6 +23,9 @@ const DRIVERS: [&str; 2] = ["deadpool", "sqlx"];
 const AT_ONCE: Duration = Duration::ZERO;
 /// The handler's own response to a pool timeout. A layer's rejection would have a kind.
 const POOL_TIMEOUT: &str = "503";
+/// With `synchronous_commit=local`, it lets only the commits of charges wait for a standby.
+const ONLY_CHARGES_WAIT: &str =
+    "ALTER TABLE charges ADD CHECK (set_config('synchronous_commit', 'on', true) = 'on')";
 
 #[tokio::test]
 async fn blocked_pool_charges_each_order_once() {
@@ -105,9 +108,7 @@ async fn interrupted_commit_keeps_its_key() {
     let postgres = Postgres::start_with(&settings).await;
     join_all(DRIVERS.map(async |driver| {
         let shop = Shop::open(postgres.server.address(), driver, "commit", 0).await;
-        let only_charges_wait =
-            "ALTER TABLE charges ADD CHECK (set_config('synchronous_commit', 'on', true) = 'on')";
-        shop.execute(only_charges_wait).await;
+        shop.execute(ONLY_CHARGES_WAIT).await;
         for (order, function, expected) in [
             (1, "pg_cancel_backend", "201"),
             (2, "pg_terminate_backend", "500"),

@@ -15,7 +15,7 @@ async fn main() -> Result<(), BoxError> {
 
 async fn serve(address: &str, url: &str, app_pool: Pool) -> Result<(), BoxError> {
     // 1. The idempotency store gets a separate pool.
-    let database = Database::new(pool(url, 5)?);
+    let database = Database::new(pool(url, 8)?);
     database.migrate().await?;
     let store = PostgresStore::new(&database);
     let cleanup = store.remove_expired_every(Duration::from_secs(60));
