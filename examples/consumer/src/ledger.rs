@@ -37,7 +37,8 @@ impl LedgerError {
             Some(cause) if matches!(cause.code().code().get(..2), Some("22" | "23" | "54")) => {
                 Self::Invalid(cause.message().to_owned())
             }
-            _ => Self::database(error),
+            Some(cause) => Self::database(cause.clone()), // `error` would print only "db error"
+            None => Self::database(error),
         }
     }
 }

@@ -10,6 +10,8 @@ use tower::BoxError;
 pub(crate) const WAIT: Duration = Duration::from_secs(5);
 /// The database's limit for one statement.
 pub(crate) const STATEMENT: Duration = Duration::from_secs(5);
+/// The longest pause in a transaction. A retried booking waits this long for a silent one.
+const IDLE: Duration = Duration::from_secs(5);
 
 pub(crate) fn pool(url: &str, size: u32) -> Result<Pool, BoxError> {
     use sqlx::{Connection as _, PgConnection, postgres::PgConnectOptions};
@@ -21,10 +23,9 @@ pub(crate) fn pool(url: &str, size: u32) -> Result<Pool, BoxError> {
 
     let server: PgConnectOptions = url.parse()?;
     let own = server.get_options().unwrap_or_default();
-    let limit = STATEMENT.as_millis();
     let mut limits = vec![
-        ("statement_timeout", limit),
-        ("idle_in_transaction_session_timeout", 3 * limit),
+        ("statement_timeout", STATEMENT.as_millis()),
+        ("idle_in_transaction_session_timeout", IDLE.as_millis()),
     ];
     limits.retain(|(name, _)| !own.contains(name));
     let options = sqlx::postgres::PgPoolOptions::new()

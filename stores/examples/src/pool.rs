@@ -7,6 +7,7 @@ use tower::BoxError;
 
 const WAIT: Duration = Duration::from_secs(5); // for a connection
 const STATEMENT: Duration = Duration::from_secs(5); // the database's limit
+const IDLE: Duration = Duration::from_secs(5); // in a transaction
 
 /// Returns a pool of `size` connections to the primary.
 ///
@@ -17,13 +18,13 @@ pub fn pool(url: &str, size: usize) -> Result<Pool, BoxError> {
     use deadpool_postgres::{Manager, ManagerConfig, RecyclingMethod, Runtime};
 
     let mut server: Config = url.parse()?;
-    let limit = STATEMENT.as_millis();
-    let idle = format!("-c idle_in_transaction_session_timeout={}", 3 * limit);
+    let statement = format!("statement_timeout={}", STATEMENT.as_millis());
+    let idle = format!("idle_in_transaction_session_timeout={}", IDLE.as_millis());
     let own = server.get_options().unwrap_or_default();
     server
-        .options(format!("-c statement_timeout={limit} {idle} {own}"))
+        .options(format!("-c {statement} -c {idle} {own}"))
         .connect_timeout(Duration::from_secs(3))
-        .tcp_user_timeout(Duration::from_secs(10))
+        .tcp_user_timeout(Duration::from_secs(60))
         .keepalives_idle(Duration::from_secs(5))
         .keepalives_interval(Duration::from_secs(5));
     if server.get_target_session_attrs() == TargetSessionAttrs::Any {

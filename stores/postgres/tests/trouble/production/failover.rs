@@ -71,7 +71,7 @@ async fn silent_pause_of_the_network_loses_no_payment() {
         shop.wait_for_exhausted_pool().await;
         proxy.freeze();
         shop.unblock_queries().await;
-        pause(7).await;
+        pause(7).await; // the inserts' replies still arrive within `QUERY`
         proxy.heal();
         shop.assert_one_charge_each(clients, POOL.into()).await;
     }))
