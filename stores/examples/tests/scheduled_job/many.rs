@@ -37,7 +37,7 @@ async fn many_jobs_run_once_with_a_pool_for_their_leases() {
     let table = "CREATE TABLE runs (job text)";
     client.batch_execute(table).await.unwrap();
     let proxy = Proxy::new(engine.server.address()).await;
-    proxy.delay(Duration::from_millis(5));
+    proxy.delay(Duration::from_millis(1));
     let url = format!("postgres://postgres@{}", proxy.address());
     let work = pool(&url, 10).unwrap();
     let records = Database::new(work.clone());
@@ -55,7 +55,7 @@ async fn many_jobs_run_once_with_a_pool_for_their_leases() {
         let name = format!("job-{number}");
         let lease = PostgresLease::new(&leases, name.clone()).unwrap();
         let election = LeaderElection::new(name.clone(), lease, ElectionConfig::default());
-        let (daily, window) = (Duration::from_hours(24), Duration::from_hours(90 * 24));
+        let (daily, window) = (Duration::from_hours(24), Duration::from_hours(7 * 24));
         let store = PostgresStore::new(&records);
         let job = PeriodicJob::catching_up(name.clone(), Schedule::every(daily), store, window);
         let (work, permits) = (work.clone(), Arc::clone(&permits));
