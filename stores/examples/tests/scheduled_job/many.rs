@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tower::BoxError;
 
-use crate::ready_pool;
+use crate::{eventually, ready_pool};
 
 const JOBS: u64 = 150;
 const FINISHED_JOBS: &str = "SELECT DISTINCT job FROM runs";
@@ -27,6 +27,23 @@ async fn report(pool: &Pool, permits: &Semaphore, name: &str) -> Result<(), BoxE
     Ok(())
 }
 
+/// The jobs' searches fill their pool. Leases that shared it would expire.
+async fn keep_terms_on_a_slow_link(direct: &Pool, proxy: &Proxy) {
+    let client = direct.get().await.unwrap();
+    let terms = "SELECT count(*), sum(token)::text FROM mainstay.leases";
+    let terms = async || {
+        let row = client.query_one(terms, &[]).await.unwrap();
+        (row.get::<_, i64>(0), row.get::<_, Option<String>>(1))
+    };
+    eventually(async || terms().await.0.unsigned_abs() == JOBS).await;
+    proxy.delay(Duration::from_millis(10));
+    sleep(Duration::from_secs(3)).await;
+    let first = terms().await;
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(terms().await, first, "a lease has expired");
+    proxy.heal();
+}
+
 /// Without the permits, the runs would use up the server's connections.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: `.ci/run failover` runs it"]
@@ -37,7 +54,6 @@ async fn many_jobs_run_once_with_a_pool_for_their_leases() {
     let table = "CREATE TABLE runs (job text)";
     client.batch_execute(table).await.unwrap();
     let proxy = Proxy::new(engine.server.address()).await;
-    proxy.delay(Duration::from_millis(1));
     let url = format!("postgres://postgres@{}", proxy.address());
     let work = pool(&url, 10).unwrap();
     let records = Database::new(work.clone());
@@ -62,7 +78,8 @@ async fn many_jobs_run_once_with_a_pool_for_their_leases() {
         let run = async move |_, _| report(&work, &permits, &name).await;
         shutdown = shutdown.job(&election.unwrap(), job.unwrap(), run);
     }
-    let ended = timeout(Duration::from_mins(2), shutdown.run()).await;
+    let running = timeout(Duration::from_mins(3), shutdown.run());
+    let (ended, ()) = tokio::join!(running, keep_terms_on_a_slow_link(&direct, &proxy));
     ended.expect("some jobs have not run").unwrap();
 
     let client = direct.get().await.unwrap();

@@ -66,18 +66,17 @@ async fn process() {
 fn readme_starts_with_the_tested_program() {
     fn imports_and_code(program: &str) -> (BTreeSet<&str>, Vec<&str>) {
         let lines = program.lines().filter(|line| !line.is_empty());
-        let is_head = |line: &&str| line.starts_with("use ") || line.starts_with("const ");
-        let (imports, code): (Vec<_>, _) = lines.partition(is_head);
+        let (imports, code): (Vec<_>, _) = lines.partition(|line| line.starts_with("use "));
         (imports.into_iter().collect(), code)
     }
 
     let blocks = include_str!("../../../README.md").split("```");
-    let mut programs = blocks.filter_map(|block| block.strip_prefix("rust,no_run"));
+    let mut programs = blocks.filter_map(|block| block.strip_prefix("rust")?.split_once('\n'));
     for tested in [
         concat!(include_str!("service.rs"), include_str!("deadpool.rs")),
         include_str!("sqlx.rs"),
     ] {
-        let shown = programs.next().unwrap();
+        let (_attributes, shown) = programs.next().unwrap();
         assert_eq!(imports_and_code(shown), imports_and_code(tested));
     }
 }

@@ -6,6 +6,12 @@ use mainstay::shutdown::{Shutdown, ShutdownConfig};
 use mainstay::stack::Stack;
 use mainstay_postgres::{Database, PostgresStore};
 
+const WAIT: Duration = Duration::from_secs(5); // for a connection
+const STATEMENT: Duration = Duration::from_secs(5); // the database's limit
+const IDLE: Duration = Duration::from_secs(60); // a shorter one fails commits after a pause
+const QUERY: Duration = STATEMENT.saturating_mul(2); // the client's limit
+const COMMIT: Duration = Duration::from_secs(60); // it may wait for a standby
+
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let url = std::env::var("DATABASE_URL")?;
