@@ -10,7 +10,7 @@ use tower::{BoxError, ServiceBuilder};
 pub async fn serve(address: &str, methods: RpcModule<()>) -> Result<(), BoxError> {
     let stack = Stack::server("rpc").around_handler(CollectBodyLayer::new("rpc"));
     let layers = ServiceBuilder::new()
-        .map_err(|never: Infallible| BoxError::from(never))
+        .map_err(|never: Infallible| -> BoxError { match never {} })
         .layer(stack.build()?);
     let server = Server::builder().set_http_middleware(layers);
     server.build(address).await?.start(methods).stopped().await;
