@@ -17,7 +17,7 @@ pub async fn serve(address: &str, methods: RpcModule<()>) -> Result<(), BoxError
     Ok(())
 }
 
-pub fn client(url: &str) -> Result<impl ClientT, BoxError> {
+pub fn client(url: &str) -> Result<impl ClientT + use<>, BoxError> {
     let layers = ServiceBuilder::new()
         .map_err(|error: BoxError| Http(Stream(error)))
         .layer(Stack::client("rpc").replay_bodies().own_error().build()?)
