@@ -8,7 +8,7 @@ use mainstay_postgres::{Database, PostgresStore};
 
 const WAIT: Duration = Duration::from_secs(5); // for a connection
 const STATEMENT: Duration = Duration::from_secs(5); // the database's limit
-const IDLE: Duration = Duration::from_secs(60); // a shorter one fails commits after a pause
+const IDLE: Duration = Duration::from_secs(60); // the longest pause in a transaction
 const QUERY: Duration = STATEMENT.saturating_mul(2); // the client's limit
 const COMMIT: Duration = Duration::from_secs(60); // it may wait for a standby
 
