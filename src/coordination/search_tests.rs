@@ -31,7 +31,6 @@ mod trace;
 mod transitions;
 mod world;
 
-use crate::test_util::short_or;
 use bounds::{Bounds, UNLIMITED};
 use search::{Search, Stats};
 use transitions::Invariant;
@@ -180,7 +179,7 @@ fn shortest_violation(bounds: Bounds) -> usize {
 #[test]
 fn one_attempt_per_proposer_is_safe_in_all_schedules() {
     let stats = search_all(Bounds {
-        crashes: short_or(1, UNLIMITED),
+        crashes: UNLIMITED,
         ..ONE_ATTEMPT_EACH
     });
     assert!(stats.elections > 0 && stats.crashes > 0 && stats.releases > 0);

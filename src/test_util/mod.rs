@@ -100,11 +100,10 @@ pub(crate) fn rounds(all: u64) -> u64 {
     }
 }
 
-/// Returns `long` if `MAINSTAY_LONG` or `MAINSTAY_THOROUGH` is set, and otherwise `short`.
+/// Returns `long` if `MAINSTAY_THOROUGH` is set, and otherwise `short`.
 #[cfg(test)]
 pub(crate) fn short_or<T>(short: T, long: T) -> T {
-    let is_set = |name| std::env::var_os(name).is_some();
-    if is_set("MAINSTAY_LONG") || is_set("MAINSTAY_THOROUGH") {
+    if std::env::var_os("MAINSTAY_THOROUGH").is_some() {
         long
     } else {
         short

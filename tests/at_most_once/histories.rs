@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::Response;
 use mainstay::Rng;
 use mainstay::idempotency::{Duplicates, IdempotencyConfig, MemoryStore, MemoryStoreConfig};
-use test_support::{runtime, seeds, short_or};
+use test_support::{runtime, seeds};
 use tokio::time::{Instant, sleep, timeout};
 use tower::{BoxError, ServiceExt};
 
@@ -128,7 +128,7 @@ async fn history(seed: u64) {
 
 #[test]
 fn payments_are_charged_once_and_reported_correctly() {
-    for seed in seeds(0..short_or(30, 300)) {
+    for seed in seeds(0..300) {
         runtime().block_on(history(seed));
     }
 }

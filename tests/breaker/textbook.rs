@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use futures::FutureExt as _;
 use mainstay::breaker::{Rule, State, Window};
 use mainstay::{Failure, Outcome, Pushback, Rng};
-use test_support::{MS, rounds, runtime, seeds, short_or};
+use test_support::{MS, runtime, seeds, short_or};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tower::service_fn;
@@ -241,7 +241,7 @@ async fn compare(rng: &Rng) -> u32 {
 
 #[test]
 fn textbook_breaker_decides_as_its_model() {
-    let (histories, mut transitions) = (short_or(50, rounds(5000)), 0);
+    let (histories, mut transitions) = (short_or(50, 5000), 0);
     let mut seeds = seeds(0..histories);
     for seed in &mut seeds {
         let rng = Rng::seeded(seed);

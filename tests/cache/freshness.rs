@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mainstay::{Deadline, Priority, Rng};
-use test_support::{MS, SECOND, few_of, rounds, short_or};
+use test_support::{MS, SECOND, rounds};
 use tokio::time::{Instant, sleep};
 
 use crate::fixtures::{Act, Bench, HOUR, MINUTE, config, layer};
@@ -93,7 +93,7 @@ async fn outage(bench: &Bench, act: Act) -> Duration {
 
 #[tokio::test(start_paused = true)]
 async fn all_calls_in_a_minute_of_outage_are_served_with_few_fetches() {
-    for (pause, most) in few_of([(SECOND, 61), (10 * SECOND, 7)]) {
+    for (pause, most) in [(SECOND, 61), (10 * SECOND, 7)] {
         let bench = Bench::new(config().stale_if_error(HOUR).failure_pause(pause));
         outage(&bench, Act::Fails).await;
         let of_key = (bench.fetches() - 10) / 10;
@@ -107,7 +107,7 @@ async fn all_calls_in_a_minute_of_outage_are_served_with_few_fetches() {
 #[tokio::test(start_paused = true)]
 async fn hung_service_delays_no_call_beyond_the_soft_timeout() {
     // With 3 fetches, most calls go to the service directly.
-    for fetches_max in few_of([1000, 3]) {
+    for fetches_max in [1000, 3] {
         let config = config().stale_if_error(HOUR).soft_timeout(100 * MS);
         let bench = Bench::new(config.fetches_max(fetches_max));
         assert_eq!(outage(&bench, Act::Hangs).await, 100 * MS);
@@ -202,7 +202,7 @@ async fn fleet(early_refresh: bool, processes: u64) -> (f64, f64) {
 
 #[tokio::test(start_paused = true)]
 async fn early_refresh_hides_the_fetch_for_few_more_fetches() {
-    let processes = short_or(2, rounds(50));
+    let processes = rounds(50);
     let calls = f64::from(u32::try_from(processes).unwrap()) * 10_000.0;
     let (with, without) = (fleet(true, processes).await, fleet(false, processes).await);
     let (waits, plain_waits, more) = (with.0 / calls, without.0 / calls, with.1 / without.1);

@@ -10,7 +10,7 @@ use mainstay::coordination::{
     AcceptorId, AcceptorService, ElectionConfig, EphemeralTokenStore, FencingToken, LeaderElection,
     NodeId, QuorumConfig, QuorumLease, Term, Timing, TimingConfig, TokioClock,
 };
-use test_support::{MS, SECOND, runtime, short_or};
+use test_support::{MS, SECOND, runtime};
 use tokio::runtime::Builder;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::yield_now;
@@ -140,7 +140,7 @@ impl Try {
 async fn failed_rows([election, rival]: [LeaderElection; 2]) -> Vec<(Ending, Try, u32)> {
     let mut failed = Vec::new();
     let mut last_token = None;
-    for round in 0..short_or(3, 8) {
+    for round in 0..8 {
         for ending in Ending::ALL {
             for next in [Try::Campaign, Try::LeadOnce] {
                 ending.run(&election, &rival, round).await;

@@ -13,7 +13,7 @@ use mainstay::idempotency::{
     ClientKey, Duplicates, Execution, IdempotencyConfig, OnLeaseExpired, Scoped,
 };
 use mainstay::{Deadline, Executed, Kind, Rejection, Rng, StackError};
-use test_support::{SECOND, rounds, runtime, seeds, short_or};
+use test_support::{SECOND, rounds, runtime, seeds};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -340,7 +340,7 @@ fn random_histories_keep_all_guarantees() {
     // Uses two threads. Histories do not share state.
     std::thread::scope(|threads| {
         let play = |worker| {
-            for seed in seeds(0..short_or(HISTORIES / 100, rounds(HISTORIES))) {
+            for seed in seeds(0..rounds(HISTORIES)) {
                 if seed % 2 == worker {
                     runtime().block_on(History::new(seed).run());
                 }

@@ -2,7 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use test_support::{Seeds, rounds, seeds, short_or};
+use test_support::{Seeds, seeds, short_or};
 
 use crate::kinds::{KINDS, LayerKind};
 
@@ -16,7 +16,7 @@ pub(crate) struct Exception {
 
 /// Returns the seeds of all laws.
 pub(crate) fn all_seeds() -> Seeds {
-    seeds(0..short_or(4, rounds(120)))
+    seeds(0..short_or(4, 120))
 }
 
 /// Runs `law`, which panics if it is broken. The failure names all layers that break the law with

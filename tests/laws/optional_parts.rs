@@ -18,7 +18,7 @@ use mainstay::balance::{Balance, BalanceConfig, Endpoint};
 use mainstay::breaker::{BreakerConfig, BreakerLayer};
 use mainstay::fallback::{self, FallbackConfig};
 use mainstay::stack::{Preset, Stack};
-use test_support::{MS, SECOND, rounds, runtime, seeds, short_or};
+use test_support::{MS, SECOND, runtime, seeds, short_or};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt as _, service_fn};
@@ -351,7 +351,7 @@ fn checked_losses(scenario: Scenario) -> [u32; 3] {
 
 #[test]
 fn standby_and_fallback_cost_workers_no_items() {
-    let mut seeds = seeds(0..short_or(10, rounds(300)));
+    let mut seeds = seeds(0..short_or(10, 300));
     let mut has_helped = false;
     for scenario in seeds.by_ref().map(Scenario::brief_fault) {
         let [without, standby, fallback] = checked_losses(scenario);
@@ -363,7 +363,7 @@ fn standby_and_fallback_cost_workers_no_items() {
 /// The breaker's docs state this price.
 #[test]
 fn standby_loses_about_a_quarter_more_in_long_faults() {
-    let mut seeds = seeds(0..short_or(6, rounds(200)));
+    let mut seeds = seeds(0..short_or(6, 200));
     let (mut without, mut with) = (0, 0);
     for scenario in seeds.by_ref().map(Scenario::long_fault) {
         let [lost, lost_with_standby, _] = checked_losses(scenario);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use mainstay::rate::{Meter, Rate, RateLayer, RateStore, Sharing};
 use mainstay::{Deadline, Rng};
-use test_support::{MS, SECOND, is_thorough, short_or};
+use test_support::{MS, SECOND, short_or};
 use tokio::time::{Instant, sleep, sleep_until};
 use tower::{BoxError, Layer as _, ServiceExt as _};
 
@@ -146,7 +146,7 @@ async fn run(scenario: Scenario, rng: Rng) -> (f64, f64) {
 #[tokio::test(start_paused = true)]
 async fn rate_holds_in_generated_scenarios() {
     let mut wrong = Vec::new();
-    let scenarios = if is_thorough() { 200 } else { short_or(3, 32) };
+    let scenarios = short_or(3, 200);
     for seed in 0..scenarios {
         let rng = Rng::seeded(seed);
         let scenario = Scenario::draw(&rng);

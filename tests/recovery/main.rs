@@ -11,8 +11,7 @@
 //! | `MAINSTAY_STORIES=300` | runs this many scenarios |
 //! | `MAINSTAY_FIRST_SEED=0` | starts with other seeds, to tune a rule on them |
 //! | `MAINSTAY_SEED=7` | runs only the scenario of this seed |
-//! | `MAINSTAY_LONG=1` | runs 120 scenarios, in place of 8 |
-//! | `MAINSTAY_THOROUGH=1` | runs 2,000 scenarios |
+//! | `MAINSTAY_THOROUGH=1` | runs 2,000 scenarios, in place of 8 |
 
 mod callers;
 mod checks;
@@ -28,7 +27,7 @@ use std::fmt::{Debug, Write as _};
 use std::ops::Range;
 use std::time::Duration;
 
-use test_support::{is_thorough, short_or};
+use test_support::short_or;
 
 /// The seeds from here on were not used to choose the rules.
 const FIRST_SEED: u64 = 5_000_000;
@@ -47,11 +46,7 @@ fn seeds(parts: u64) -> Range<u64> {
     if let Some(seed) = variable("MAINSTAY_SEED") {
         return seed..seed + 1;
     }
-    let usual = if is_thorough() {
-        2000
-    } else {
-        short_or(8, 120)
-    };
+    let usual = short_or(8, 2000);
     let count = variable("MAINSTAY_STORIES").unwrap_or(usual);
     let first = variable("MAINSTAY_FIRST_SEED").unwrap_or(FIRST_SEED);
     first..first + count.div_ceil(parts)

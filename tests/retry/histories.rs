@@ -13,7 +13,7 @@ use mainstay::retry::{
     TokenConfig, Unlimited,
 };
 use mainstay::{Failure, Outcome, Pushback, Ratio, Rng};
-use test_support::{MS, SECOND, rounds, runtime, seeds, short_or};
+use test_support::{MS, SECOND, runtime, seeds, short_or};
 use tokio::time::{Instant, sleep_until};
 use tower::{BoxError, Layer as _, ServiceExt as _, service_fn};
 
@@ -308,7 +308,7 @@ impl History {
 }
 
 fn compare(bucket: impl Fn(&Rng) -> Bucket) {
-    let (histories, mut retries) = (short_or(50, rounds(5000)), 0);
+    let (histories, mut retries) = (short_or(50, 5000), 0);
     let mut seeds = seeds(0..histories);
     for seed in &mut seeds {
         let rng = Rng::seeded(seed);

@@ -12,7 +12,7 @@ use mainstay::replay::ByClone;
 use mainstay::retry::{Resend, RetryConfig, RetryLayer};
 use mainstay::stack::{BuildWith as _, Preset, Stack};
 use mainstay::timeout::TimeoutLayer;
-use test_support::{MS, seeds, short_or};
+use test_support::{MS, seeds};
 use tower::{Layer as _, ServiceExt as _, service_fn};
 
 use crate::backend::{Backend, Call, WRITE_PATH, keyed};
@@ -221,7 +221,7 @@ async fn assert_law(rounds: u64, run: impl AsyncFn(u64) -> Vec<(String, History)
 async fn assert_law_of_ways(ways: &[NamedWay]) {
     for (name, way) in ways {
         for caller in Caller::ALL {
-            assert_law(short_or(2, 40), async |seed| {
+            assert_law(40, async |seed| {
                 let history = History::new(seed, CALLS);
                 history.run(way(&history.backend).called_by(caller)).await;
                 vec![(format!("{name}, {caller:?}"), history)]
@@ -234,10 +234,10 @@ async fn assert_law_of_ways(ways: &[NamedWay]) {
 /// Asserts the law in all 120 orders. Reads must be repeated in some of them, if `repeats_reads`.
 async fn assert_law_of_layers(layers: SingleLayers, protocol: fn(Way) -> Way, repeats_reads: bool) {
     for caller in [Caller::Program, Caller::RemoteWithKey] {
-        assert_law(short_or(1, 6), async |seed| {
+        assert_law(6, async |seed| {
             let mut histories = Vec::new();
             for (number, order) in (0..).zip(orders(&layers)) {
-                let history = History::new(seed * 120 + number, short_or(CALLS / 2, CALLS));
+                let history = History::new(seed * 120 + number, CALLS);
                 let mut client = bare(&history.backend);
                 for (_, wrap) in order.iter().rev() {
                     client = wrap(client);
@@ -298,7 +298,7 @@ async fn grpc_write_runs_once_in_each_order_of_layers_from_new() {
 /// must hold with those too.
 #[tokio::test]
 async fn write_runs_once_through_send_with() {
-    assert_law(short_or(1, 10), async |seed| {
+    assert_law(10, async |seed| {
         let histories = Caller::ALL.map(async |caller| {
             let history = History::new(seed, 2 * CALLS).only_writes();
             let way = send_with(for_reqwest(http_stack()), &history.backend).await;

@@ -9,7 +9,7 @@ use mainstay::breaker::{BreakerConfig, BreakerLayer, State};
 use mainstay::bulkhead::{BulkheadConfig, BulkheadLayer};
 use mainstay::rate::{RateConfig, RateKey, RateLayer};
 use mainstay::{Priority, Ratio, Rng, StackError as _};
-use test_support::{Events, MS, Metrics, rounds, seeds, short_or};
+use test_support::{Events, MS, Metrics, seeds, short_or};
 use tokio::time::{Instant, advance};
 use tower::util::BoxCloneService;
 use tower::{BoxError, Layer as _, Service, ServiceExt as _, service_fn};
@@ -131,7 +131,7 @@ async fn run(
 
 #[tokio::test(start_paused = true)]
 async fn bulkhead_dry_run_counts_the_calls_that_enforcing_rejects() {
-    for seed in seeds(0..short_or(2, rounds(100))) {
+    for seed in seeds(0..short_or(2, 100)) {
         let config = BulkheadConfig::from(6).by_priority(seed % 2 == 0);
         let metrics = Metrics::of("bulkhead", "a");
         let shadow =
@@ -159,7 +159,7 @@ async fn bulkhead_dry_run_counts_the_calls_that_enforcing_rejects() {
 
 #[tokio::test(start_paused = true)]
 async fn breaker_dry_run_counts_the_calls_that_enforcing_rejects() {
-    for seed in seeds(0..short_or(2, rounds(100))) {
+    for seed in seeds(0..short_or(2, 100)) {
         let mut config = BreakerConfig::default().failure_ratio(Ratio::percent(50).unwrap());
         if seed % 2 == 0 {
             config = config.ramp(Duration::from_secs(1));

@@ -12,7 +12,7 @@ use mainstay::breaker::BreakerConfig;
 use mainstay::bulkhead::BulkheadConfig;
 use mainstay::stack::Stack;
 use mainstay::{Error, Kind, Ratio, Rng, StackError as _};
-use test_support::{MS, SECOND, rounds, short_or};
+use test_support::{MS, SECOND, short_or};
 use tokio::time::{Instant, sleep, timeout};
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt as _, service_fn};
@@ -269,7 +269,7 @@ async fn partial_failure_opens_only_with_a_lower_ratio() {
         ..Scenario::default()
     };
     let mut rejected = Vec::new();
-    for seed in 0..short_or(4, rounds(1000)) {
+    for seed in 0..short_or(4, 1000) {
         let calls = start.run(failing_with(seed, 80)).await;
         rejected.push(count(&calls, OPEN));
     }

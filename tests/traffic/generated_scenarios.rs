@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use test_support::{is_thorough, short_or};
+use test_support::short_or;
 
 use crate::generated::clients::{
     ADAPTIVE, BARE, Client, HEDGE, NO_RETRY_OF_TIMEOUTS, QUOTA, RECOMMENDED, THROTTLE,
@@ -33,8 +33,7 @@ pub(crate) fn seeds(parts: u64) -> Vec<u64> {
     }
     let (first, count) = match variable("MAINSTAY_SITUATIONS") {
         Some(count) => (FIRST_SEED, count),
-        None if is_thorough() => (FIRST_SEED, 2000),
-        None => short_or((QUICK_SEED, 4), (FIRST_SEED, 8)),
+        None => short_or((QUICK_SEED, 4), (FIRST_SEED, 2000)),
     };
     (first..first + count.div_ceil(parts)).collect()
 }

@@ -5,7 +5,6 @@
 //! | `MAINSTAY_TRAFFIC=hangs` | runs named scenarios whose names contain `hangs`; all, if empty |
 //! | `MAINSTAY_SITUATIONS=300` | runs this many generated scenarios |
 //! | `MAINSTAY_SEED=7` | runs only the generated scenario of this seed |
-//! | `MAINSTAY_LONG=1` | runs half of the named scenarios, and 8 generated ones |
 //! | `MAINSTAY_THOROUGH=1` | runs all combinations, and 2000 generated scenarios |
 //!
 //! `-- --nocapture` prints the results.
@@ -24,7 +23,7 @@ mod routes;
 
 use std::fmt::Write as _;
 
-use test_support::{is_thorough, short_or};
+use test_support::short_or;
 
 use lab::stacks::{self, Stack};
 use lab::{Report, Scenario};
@@ -85,9 +84,9 @@ fn table(scenarios: &[Scenario], runs: &[Vec<Report>]) -> String {
     table
 }
 
-/// Returns a filter for one named scenario in `step`. The long form has one in `long` of those.
-fn one_in(step: usize, offset: usize, long: usize) -> impl Fn(usize) -> bool {
-    let step = if is_thorough() { step } else { step * long };
+/// Returns a filter for one named scenario in `step`. The short form has one in `short` of those.
+fn one_in(step: usize, offset: usize, short: usize) -> impl Fn(usize) -> bool {
+    let step = short_or(step * short, step);
     move |number| number % step == offset % step
 }
 
@@ -156,7 +155,7 @@ fn batch_preset_never_has_fewer_successes_than_a_timeout() {
 
 #[test]
 fn shedding_serves_critical_calls_at_twice_the_capacity() {
-    let seconds = if is_thorough() { 60 } else { short_or(4, 10) };
+    let seconds = short_or(4, 60);
     let scenarios = lab::at_a_limit().map(|each| each.seconds(seconds));
     let runs = lab::run_all(&scenarios, &stacks::SHEDDING);
     let table = table(&scenarios, &runs);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use http::{Request, Response, StatusCode};
 use mainstay::Rng;
 use mainstay::stack::Stack;
-use test_support::{few_of, rounds, short_or};
+use test_support::{few_of, short_or};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tower::{BoxError, ServiceExt as _, service_fn};
@@ -127,7 +127,7 @@ impl Scenario {
 
     /// Prints and returns the mean of [`Self::lost`] over many seeds.
     fn mean_loss(self) -> f64 {
-        let seeds: Vec<_> = (0..short_or(1, rounds(100))).collect();
+        let seeds: Vec<_> = (0..short_or(1, 100)).collect();
         let losses = in_parallel(&seeds, |&seed| in_virtual_time(|| self.lost(seed)));
         let lost = mean(losses.into_iter());
         let situation = match self.fault {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::test_util::{rounds, short_or};
+use crate::test_util::short_or;
 use crate::time;
 use crate::value::{Ratio, Rng};
 
@@ -249,6 +249,6 @@ fn run(seed: u64) {
 fn random_schedules_match_the_model_w1() {
     match std::env::var("MAINSTAY_SEED") {
         Ok(seed) => run(seed.parse().expect("MAINSTAY_SEED is a number")),
-        Err(_) => (0..short_or(100, rounds(10_000))).for_each(run),
+        Err(_) => (0..short_or(100, 10_000)).for_each(run),
     }
 }

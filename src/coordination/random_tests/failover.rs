@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::test_util::rounds;
 use crate::test_util::simulator::{Options, run};
-use crate::test_util::{rounds, short_or};
 
 use super::election::{Election, Stats};
 use super::settings::{Broken, PlannedEnd, Settings, TTL, percent};
@@ -71,7 +71,7 @@ fn failover_after_a_crash_takes_at_most_one_and_a_half_ttl() {
         planned_end: PlannedEnd::Crashing,
         ..NO_FAULTS
     };
-    let waits = failover_times(settings, DELAY / 10, short_or(300, 3_000), |_| true);
+    let waits = failover_times(settings, DELAY / 10, 3_000, |_| true);
     let [p50, _, max] = print_percentiles("crash, in ttl", &waits, TTL);
     assert!(p50 <= 1.0 && max <= 1.5);
 }

@@ -6,7 +6,7 @@ mod proxy;
 mod shop;
 
 use mainstay::breaker::State;
-use test_support::{MS, SECOND, rounds, runtime, seeds, short_or};
+use test_support::{MS, SECOND, rounds, runtime, seeds};
 use tokio::time::{sleep, timeout};
 
 use bank::Bank;
@@ -56,14 +56,14 @@ fn check(case: &Case) -> Vec<Order> {
 
 #[test]
 fn client_charges_once_and_recovers_in_generated_outages() {
-    for seed in seeds(0..short_or(5, rounds(3 * COMBINATIONS))) {
+    for seed in seeds(0..rounds(3 * COMBINATIONS)) {
         check(&Case::draw(seed));
     }
 }
 
 #[test]
 fn client_sees_generated_outages_behind_a_retrying_proxy() {
-    for seed in seeds(0..short_or(3, rounds(3 * PROXY_COMBINATIONS))) {
+    for seed in seeds(0..rounds(3 * PROXY_COMBINATIONS)) {
         check(&Case::draw_with_proxy(seed));
     }
 }

@@ -13,7 +13,7 @@ use mainstay::breaker::{BreakerLayer, State};
 use mainstay::http::ByStatus;
 use mainstay::stack::{ClientStack, SendWith as _, Stack};
 use mainstay::{Classify as _, Outcome};
-use test_support::{MS, SECOND, few_of};
+use test_support::{MS, SECOND};
 use tokio::net::TcpListener;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
@@ -139,7 +139,7 @@ async fn classifier_can_count_the_duplicates_of_own_keys() {
 
 #[tokio::test(start_paused = true)]
 async fn batch_with_generated_keys_slows_down() {
-    for protocol in few_of([Protocol::Http, Protocol::Grpc]) {
+    for protocol in [Protocol::Http, Protocol::Grpc] {
         let bank = Bank::new(&Case {
             keys: Keys::Generated,
             has_proxy: true,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use mainstay::coordination::{LocalNode, NodeId, Term};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use test_support::{MS, SECOND, rounds, seeds, short_or};
+use test_support::{MS, SECOND, rounds, seeds};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -105,7 +105,7 @@ async fn run_history(seed: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn cuts_never_give_two_leaders_and_a_majority_has_one() {
-    for seed in seeds(0..short_or(6, rounds(600))) {
+    for seed in seeds(0..rounds(600)) {
         run_history(seed).await;
     }
 }

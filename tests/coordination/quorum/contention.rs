@@ -12,7 +12,7 @@ use mainstay::coordination::{
     LeaseStore, NodeId, QuorumLease, Timing, TimingConfig,
 };
 use mainstay::{Name, Rng};
-use test_support::{MS, runtime, seeds, short_or};
+use test_support::{MS, runtime, seeds};
 use tokio::time::{Instant, sleep};
 use tower::{Service, ServiceExt};
 
@@ -210,7 +210,8 @@ async fn contend(seed: u64) -> usize {
 
 #[test]
 fn no_two_nodes_hold_the_lease_at_once_on_a_bad_network() {
-    let (runs, least) = short_or((6, 50), (24, 200));
+    let runs = 24;
+    let least = 200;
     let mut seeds = seeds(1..1 + runs);
     let mut terms = 0;
     for seed in &mut seeds {

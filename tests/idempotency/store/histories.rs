@@ -10,7 +10,7 @@ use mainstay::idempotency::{
     Claim, Claimed, Fenced, Fingerprint, MemoryStore, MemoryStoreConfig, OnLeaseExpired, Store,
     StoreKey, Stored, Tombstone,
 };
-use test_support::{rounds, seeds, short_or};
+use test_support::{rounds, seeds};
 
 use super::fixtures::{ACQUIRED, KEY, claim, memory, record};
 use super::reference_store::ReferenceStore;
@@ -205,7 +205,7 @@ impl History {
 
 #[tokio::test(start_paused = true)]
 async fn random_histories_match_the_reference_store() {
-    for seed in seeds(0..short_or(100, rounds(10_000))) {
+    for seed in seeds(0..rounds(10_000)) {
         let store = memory(1000, 64 << 20);
         History::new(seed, store, ReferenceStore::default())
             .run()
@@ -231,7 +231,7 @@ async fn histories_in_a_full_store_match_the_reference_store() {
 #[tokio::test(start_paused = true)]
 async fn histories_over_many_shards_match_the_reference_store() {
     let config = MemoryStoreConfig::default();
-    for seed in seeds(0..short_or(50, 500)) {
+    for seed in seeds(0..500) {
         let store = MemoryStore::new(config.clone()).expect("in range");
         History::new(seed, store, ReferenceStore::default())
             .run()

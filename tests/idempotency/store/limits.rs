@@ -9,7 +9,7 @@ use mainstay::idempotency::{
     Claim, Claimed, Disposition, Fenced, Fingerprint, MemoryStore, MemoryStoreConfig, Store,
     Stored, Tombstone,
 };
-use test_support::{few_of, size_limit};
+use test_support::size_limit;
 
 use super::fixtures::{ACQUIRED, KEY, RETENTION, claim, claims, done, finishes, memory, record};
 
@@ -294,7 +294,7 @@ fn key_uses_at_most_half_more_while_others_expire() {
 #[tokio::test(start_paused = true)]
 async fn key_uses_no_more_memory_than_is_counted() {
     const RECORD: usize = 10;
-    for keys in few_of([1000_u64, 3000, 7200, 14_400, 29_000, 58_000]) {
+    for keys in [1000_u64, 3000, 7200, 14_400, 29_000, 58_000] {
         let store = memory(100_000, 1 << 30);
         let fill = async {
             for key in 0..keys {

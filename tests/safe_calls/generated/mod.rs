@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mainstay::Rng;
-use test_support::{MS, SECOND, rounds, seeds, short_or};
+use test_support::{MS, SECOND, rounds, seeds};
 use tokio::time::{sleep, timeout};
 
 use network::Faults;
@@ -121,7 +121,7 @@ fn violation(setup: &Setup, write: &Write) -> Option<&'static str> {
 #[tokio::test(start_paused = true)]
 async fn write_runs_once_and_is_reported_truly_in_each_setup() {
     let mut reports = BTreeSet::new();
-    let mut seeds = seeds(0..short_or(200, rounds(6_000)));
+    let mut seeds = seeds(0..rounds(6_000));
     for seed in seeds.by_ref() {
         let rng = Rng::seeded(seed);
         let setup = Setup::draw(&rng);
@@ -137,7 +137,7 @@ async fn write_runs_once_and_is_reported_truly_in_each_setup() {
 #[tokio::test(start_paused = true)]
 async fn workflow_completes_if_each_of_its_calls_could_succeed() {
     let (mut checked, mut all) = (0, 0);
-    for seed in seeds(0..short_or(100, rounds(3_000))) {
+    for seed in seeds(0..rounds(3_000)) {
         let rng = Rng::seeded(seed);
         let mut setup = Setup::draw(&rng);
         if setup.tiers == Tiers::Replaced {

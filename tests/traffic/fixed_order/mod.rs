@@ -9,7 +9,7 @@ mod scenario;
 use std::time::Duration;
 
 use mainstay::breaker::BreakerConfig;
-use test_support::{rounds, short_or};
+use test_support::short_or;
 
 use crate::lab::{in_parallel, in_virtual_time};
 use crate::routes::mean;
@@ -61,7 +61,7 @@ fn mean_load(reports: &[Report]) -> f64 {
 
 #[test]
 fn extra_probe_saves_healthy_calls_for_little_load() {
-    let seeds = 0..short_or(6, rounds(500));
+    let seeds = 0..short_or(6, 500);
     let scenarios: Vec<_> = seeds.map(Scenario::generate).collect();
     let default = BreakerConfig::default();
     let with = run("the default", &default, &scenarios);

@@ -193,7 +193,7 @@ fn run(mix: &Mix, workers: u32, callers: u32, seconds: f64, rng: &Rng) -> Counts
 #[test]
 fn spare_capacity_loses_at_most_one_percent_of_any_mix() {
     let mut with_loss = 0;
-    let mixes = short_or(10, rounds(1000));
+    let mixes = short_or(10, 1000);
     for seed in seeds(100_000..100_000 + mixes) {
         let rng = random::rng(seed, 7);
         let mix = Mix::generate(&rng);

@@ -1,7 +1,7 @@
 use std::assert_matches;
 
 use super::*;
-use crate::test_util::{rounds, short_or};
+use crate::test_util::rounds;
 
 fn term(number: u64, owner: Option<(u32, u128)>) -> TokenRecord {
     TokenRecord {
@@ -129,7 +129,7 @@ fn j3_torn_write_leaves_the_old_or_the_new_record() {
     let mut written = bytes.clone();
     write(&mut written, 3, next);
     let [first, second] = offsets(3).unwrap();
-    for a in (0..=SLOT_LENGTH).step_by(short_or(8, 1)) {
+    for a in 0..=SLOT_LENGTH {
         for b in 0..=SLOT_LENGTH {
             let mut torn = bytes.clone();
             torn[first..first + a].copy_from_slice(&written[first..first + a]);
