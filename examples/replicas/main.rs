@@ -130,7 +130,9 @@ async fn disturb(phase: Phase, replicas: &mut [Replica; 3]) -> Result<(), BoxErr
                 replica.kill();
                 wait(300).await;
                 replica.restart().await?;
-                wait(600).await;
+                // nginx counts whole seconds, so it takes a replica out for up to 2 s. The first
+                // must be back before the third is killed.
+                wait(800).await;
             }
         }
     }
