@@ -1,4 +1,4 @@
-//! The gateway of `docs/caching.md`. `gateway_page.rs` is a copy of its code.
+//! The gateway of `docs/caching.md`.
 
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
@@ -7,12 +7,7 @@ use http_body_util::BodyExt as _;
 use mainstay::cache::CacheStatus;
 use tokio::net::TcpListener;
 
-include!("gateway_page.rs");
-
-#[test]
-fn page_has_the_tested_code() {
-    assert!(include_str!("../../docs/caching.md").contains(include_str!("gateway_page.rs")));
-}
+include_page::include_page!("docs/caching.md", "### Gateways");
 
 #[tokio::test]
 async fn each_tenant_gets_its_own_page_over_both_versions() {

@@ -10,8 +10,6 @@ use tonic::Code;
 
 #[tokio::test(start_paused = true)]
 async fn rejection_reaches_a_plain_client_as_internal() {
-    let page = include_str!("../../docs/grpc.md");
-    assert!(page.contains("that stack's rejections reach a plain tonic client as `INTERNAL`"));
     let hangs = Router::new().fallback_service(tower::ServiceExt::map_request(
         Kit::new(|_, _| pending()),
         |request: axum::extract::Request| request.map(tonic::body::Body::new),

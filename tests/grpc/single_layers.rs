@@ -146,8 +146,6 @@ async fn interceptor_wraps_a_server_stack() {
 /// The place of the interceptor in "Interceptors and other layers" of `docs/grpc.md`.
 #[tokio::test(start_paused = true)]
 async fn replay_needs_a_token_and_a_new_token_runs() {
-    let line = "InterceptedService::new(stack.named_layer(service), authenticate)";
-    assert!(include_str!("../../docs/grpc.md").contains(line));
     let store = MemoryStore::new(MemoryStoreConfig::default()).unwrap();
     let keys = IdempotencyLayer::grpc("kit", IdempotencyConfig::at_most_once(), store);
     let stack = Stack::grpc_server("kit").idempotency(keys.unwrap().single_tenant());

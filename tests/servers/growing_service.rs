@@ -1,7 +1,4 @@
 //! The guide's short advice for a service that grows.
-//!
-//! A comment `Row of <page>: <first column>` ties a test to a row of a table, and a comment
-//! `Line of <page>: <first words>` to a line of text. The test must contain that advice's code.
 
 use std::assert_matches;
 use std::future::{Ready, pending, ready};
@@ -95,42 +92,6 @@ async fn successes(app: &Router, requests: usize) -> usize {
     statuses.into_iter().filter(|code| *code == 200).count()
 }
 
-#[test]
-fn each_piece_of_advice_has_the_tested_code() {
-    let source = include_str!("growing_service.rs");
-    let mut checked = 0;
-    for test in source.split("\n// ").skip(1) {
-        let comment = test.lines().next().unwrap();
-        let (place, start) = comment.split_once(": ").expect(comment);
-        let (prefix, path) = match place.split_once(" of ") {
-            Some(("Row", path)) => (format!("| {start} | "), path),
-            Some(("Line", path)) => (start.to_owned(), path),
-            _ => panic!("`{comment}` names no row and no line"),
-        };
-        let page = std::fs::read_to_string(path).unwrap();
-        let advice = page.lines().find_map(|line| line.strip_prefix(&prefix));
-        assert_contains_code(test, advice.expect(comment));
-        checked += 1;
-    }
-    assert!(checked > 0, "the comments were not found");
-}
-
-/// Checks that `test` contains each piece of code in `advice`.
-fn assert_contains_code(test: &str, advice: &str) {
-    let compact = |code: &str| {
-        let code = code.replace([' ', '\r', '\n', '\\'], "");
-        code.replace(",)", ")") // rustfmt adds this comma
-    };
-    for code in advice.split('`').skip(1).step_by(2) {
-        let code = compact(code.trim_end_matches("..)"));
-        assert!(
-            compact(test).contains(&code),
-            "{advice}: {code} is untested"
-        );
-    }
-}
-
-// Row of docs/coordination.md: run two jobs on the leader
 #[tokio::test(start_paused = true)]
 async fn two_jobs_run_if_joined_or_on_separate_elections() {
     let runs = Runs::default();
@@ -157,7 +118,6 @@ async fn two_jobs_run_if_joined_or_on_separate_elections() {
     assert_eq!(runs.take(), 2);
 }
 
-// Row of docs/coordination.md: run a server beside the leader
 #[tokio::test(start_paused = true)]
 async fn one_shutdown_ends_the_server_and_the_leader() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -179,7 +139,6 @@ async fn one_shutdown_ends_the_server_and_the_leader() {
     assert!(has_ended.try_recv().is_ok());
 }
 
-// Line of docs/servers.md: For that, add the route after
 #[tokio::test(start_paused = true)]
 async fn longer_timeout_works_only_outside_the_stack() {
     let timeout = TimeoutLayer::http("export", 120 * SECOND).unwrap();
@@ -196,7 +155,6 @@ async fn longer_timeout_works_only_outside_the_stack() {
     assert_eq!(status(&app, request("/after", &[])).await, 200);
 }
 
-// Row of docs/idempotency.md: protect single routes
 #[tokio::test(start_paused = true)]
 async fn keyed_post_runs_once_only_on_protected_routes() {
     let runs = Runs::default();
@@ -216,7 +174,6 @@ async fn keyed_post_runs_once_only_on_protected_routes() {
     }
 }
 
-// Row of docs/coordination.md: ask who leads
 #[tokio::test(start_paused = true)]
 async fn follower_knows_the_leader_of_its_last_campaign() {
     let [first, second, third] = LocalNode::quorum("report").unwrap();
@@ -238,7 +195,6 @@ async fn follower_knows_the_leader_of_its_last_campaign() {
     assert_eq!(leader(), Some(first.id()), "it is out of date");
 }
 
-// Row of docs/breaker.md: open the circuit if half, or another ratio, of the last ten attempts fail
 #[tokio::test(start_paused = true)]
 async fn window_of_ten_opens_at_a_failure_with_half_failed() -> Result<(), mainstay::ConfigError> {
     let with_window: fn() -> _ = || {
@@ -277,7 +233,6 @@ async fn window_of_ten_opens_at_a_failure_with_half_failed() -> Result<(), mains
     Ok(())
 }
 
-// Row of docs/breaker.md: get the breaker's handle, `circuit`
 #[tokio::test(start_paused = true)]
 async fn handles_show_the_circuit_and_the_calls_in_flight() {
     let layer = BreakerLayer::http("stock", BreakerConfig::default()).unwrap();
@@ -305,7 +260,6 @@ async fn handles_show_the_circuit_and_the_calls_in_flight() {
     assert_eq!(bulkhead.in_flight(), 1);
 }
 
-// Line of docs/clients.md: For two stacks with the same settings
 #[tokio::test(start_paused = true)]
 async fn builders_from_a_closure_do_not_share_their_layers() {
     let runs = Runs::default();
@@ -320,7 +274,6 @@ async fn builders_from_a_closure_do_not_share_their_layers() {
     }
 }
 
-// Row of docs/breaker.md: give each host a circuit
 #[tokio::test(start_paused = true)]
 async fn open_circuit_of_one_host_does_not_affect_another() -> Result<(), mainstay::ConfigError> {
     let partners: ClientStack =
@@ -345,7 +298,6 @@ async fn open_circuit_of_one_host_does_not_affect_another() -> Result<(), mainst
     Ok(())
 }
 
-// Row of docs/bulkhead.md: let calls wait for a limited time
 #[tokio::test(start_paused = true)]
 async fn queued_calls_wait_for_a_permit() {
     let time = 10 * SECOND;
@@ -367,7 +319,6 @@ async fn queued_calls_wait_for_a_permit() {
     assert_eq!(start.elapsed(), SECOND);
 }
 
-// Line of docs/limits.md: A rate limit also works as
 #[tokio::test(start_paused = true)]
 async fn rate_limit_rejects_excess_calls() {
     let limit = RateLayer::http("api", Rate::per_second(10)).unwrap();

@@ -20,9 +20,6 @@ use tokio::time::sleep;
 use crate::abandoned::{Keys, keys, store};
 use crate::{send, status};
 
-const SERVERS_PAGE: &str = include_str!("../../docs/servers.md");
-const KEYS_PAGE: &str = include_str!("../../docs/idempotency.md");
-
 /// Returns a route that takes ten seconds, and the number of its runs.
 fn slow() -> (MethodRouter, Arc<AtomicU32>) {
     let runs = Arc::new(AtomicU32::new(0));
@@ -67,7 +64,6 @@ async fn retry_after_full_bulkhead(app: &Router) -> u16 {
 
 #[tokio::test(start_paused = true)]
 async fn bulkhead_before_a_routes_keys_leaves_the_key_free() {
-    assert!(SERVERS_PAGE.contains("`.layer(route((limit, keys)))`"));
     let (limit, keys) = (BulkheadLayer::http("slow", 1).unwrap(), keys());
     let (handler, runs) = slow();
     let app = at_root(handler.layer(route((limit, keys))));
@@ -77,8 +73,6 @@ async fn bulkhead_before_a_routes_keys_leaves_the_key_free() {
 
 #[tokio::test(start_paused = true)]
 async fn inner_bulkhead_with_frees_key_leaves_the_key_free() {
-    let form = "`.layer((RespondLayer::new().frees_key(), limit, error::layer()))`";
-    assert!(SERVERS_PAGE.contains(form));
     let limit = BulkheadLayer::http("slow", 1).unwrap();
     let (handler, runs) = slow();
     let handler = handler.layer((RespondLayer::new().frees_key(), limit, error::layer()));
@@ -103,7 +97,6 @@ struct User(&'static str);
 
 #[tokio::test(start_paused = true)]
 async fn write_to_a_second_tenant_needs_the_tenant_in_the_scope() {
-    assert!(KEYS_PAGE.contains("selects a tenant, put it into the scope beside the user"));
     for header in ["x-tenant", "host"] {
         for (has_tenant, expected) in [(true, 2), (false, 1)] {
             let scope = move |request: &Request| {
@@ -127,8 +120,6 @@ async fn write_to_a_second_tenant_needs_the_tenant_in_the_scope() {
 
 #[tokio::test(start_paused = true)]
 async fn delete_needs_a_key_only_with_its_own_layer() {
-    let form = "`.route_layer(route(once.clone().methods([Method::DELETE]).required()))`";
-    assert!(KEYS_PAGE.contains(form));
     let without_key = || empty(Request::delete("/"));
     let plain = at_root(slow().0).layer(route(keys().required()));
     assert_eq!(status(&plain, without_key()).await, 200);

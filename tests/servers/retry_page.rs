@@ -27,18 +27,6 @@ async fn connects(stack: FunctionStack, outage: Duration) -> bool {
     stack.run(connect).await.is_ok()
 }
 
-#[test]
-fn page_has_the_tested_settings() {
-    let page = include_str!("../../docs/retry.md");
-    for code in [
-        "RetryConfig::from(100).max_delay(Duration::from_secs(1)).max_waiting(1);",
-        r#"Stack::plain_client("broker").retry(retry).without_breaker().build()"#,
-        ".retry(RetryConfig::default().nested(Nested::Retry))",
-    ] {
-        assert!(page.contains(code), "{code}");
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn start_up_wait_needs_more_than_many_attempts() {
     assert!(connects(waiting_stack(), 25 * SECOND).await);

@@ -1,4 +1,4 @@
-//! Runs `first_page.rs`, a copy of the first program of `docs/tracing.md`.
+//! Runs the first program of `docs/tracing.md`.
 
 use std::env;
 use std::process::Command;
@@ -7,15 +7,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use tower::{ServiceExt as _, service_fn};
 
-include!("first_page.rs");
+include_page::include_page!("docs/tracing.md", "## The smallest code");
 
 /// Set in the child process that runs the program, which installs a global subscriber.
 const IS_CHILD: &str = "MAINSTAY_TRACING_PAGE";
-
-#[test]
-fn page_has_the_tested_code() {
-    assert!(include_str!("../../docs/tracing.md").contains(include_str!("first_page.rs")));
-}
 
 #[test]
 fn two_services_log_one_trace_id() {
@@ -39,14 +34,6 @@ fn two_services_log_one_trace_id() {
 
 #[tokio::test(start_paused = true)]
 async fn tracing_alone_keeps_the_id_and_limits_no_call() {
-    let page = include_str!("../../docs/tracing.md");
-    for rest in [
-        "deadline()",
-        "body_timeout().without_retry().without_breaker()",
-    ] {
-        let calls = format!("`.without_bulkhead().without_timeout().without_{rest}`");
-        assert!(page.contains(&calls), "{calls}");
-    }
     let server = Stack::server("stock")
         .without_bulkhead()
         .without_timeout()

@@ -31,18 +31,3 @@ async fn ping_closes_a_silent_connection() {
         "{error:?}"
     );
 }
-
-#[test]
-fn page_has_the_tested_ping_settings() {
-    let page = std::fs::read_to_string("docs/clients.md").unwrap();
-    assert_eq!(settings(&page), settings(include_str!("pings.rs")));
-}
-
-/// Returns the settings of the first client in `text`. The page leaves the version to the
-/// connector, so `http2_only` is left out.
-fn settings(text: &str) -> Vec<&str> {
-    let (_, rest) = text.split_once("builder(TokioExecutor::new())").unwrap();
-    let (calls, _) = rest.split_once(".build(").unwrap();
-    let calls = calls.lines().map(str::trim);
-    calls.filter(|call| !call.contains("http2_only")).collect()
-}

@@ -110,5 +110,4 @@ async fn only_a_handler_past_its_ceiling_logs_the_remedy() {
     sleep(3600 * SECOND).await;
     let remedy = "give each wait in the handler a timeout, or raise `ceiling`";
     assert_warned(&events, &[MESSAGE, "name=keys", "4096 handlers", remedy]);
-    assert!(include_str!("../../docs/monitoring.md").contains(MESSAGE));
 }

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use support::{connect, lease, start};
 
 mod page {
-    include!("election/first_page.rs");
+    include_page::include_page!("stores/etcd/README.md", "# mainstay-etcd");
 
     #[test]
     #[ignore = "a process of `first_program_runs_its_job_on_one_replica_of_three`"]
@@ -96,11 +96,6 @@ async fn every_node_runs_its_job_in_turn() {
     });
     let (_, _, help, value) = taken.expect("the counter exists");
     assert!(help.is_some() && matches!(value, DebugValue::Counter(count) if *count >= 10));
-}
-
-#[test]
-fn readme_has_the_tested_code() {
-    assert!(include_str!("../README.md").contains(include_str!("election/first_page.rs")));
 }
 
 #[tokio::test]

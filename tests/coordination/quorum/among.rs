@@ -1,4 +1,4 @@
-//! Runs `among_page.rs`, a copy of the quorum of `docs/coordination.md`, over loopback.
+//! Runs the quorum of `docs/coordination.md` over loopback.
 
 use test_support::{SECOND, passes_in_own_process};
 use tokio::net::TcpListener;
@@ -6,13 +6,7 @@ use tokio::time::timeout;
 
 use crate::folder::Folder;
 
-include!("among_page.rs");
-
-#[test]
-fn page_has_the_tested_code() {
-    let page = include_str!("../../../docs/coordination.md");
-    assert!(page.contains(include_str!("among_page.rs")));
-}
+include_page::include_page!("docs/coordination.md", "## A quorum of your own nodes");
 
 // `among` reads the real clock, so this test asserts only the order of the terms.
 #[tokio::test]
@@ -20,6 +14,8 @@ async fn two_of_three_nodes_lead_in_turn_over_http() {
     if passes_in_own_process("quorum::among::two_of_three_nodes_lead_in_turn_over_http") {
         return;
     }
+    // The page's `main` has fixed addresses.
+    _ = main;
     let bind = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
     let listeners = [bind().await, bind().await, bind().await];
     let addresses = listeners

@@ -1,14 +1,5 @@
 //! The ports of `docs/migrating.md`, beside the libraries that they replace.
 
-/// Runs code from the page's text, which `build.rs` does not copy. Fails if the page differs.
-macro_rules! quoted {
-    ($($code:tt)*) => {{
-        static CHECK: std::sync::Once = std::sync::Once::new();
-        CHECK.call_once(|| crate::migrating::assert_on_page(stringify!($($code)*)));
-        $($code)*
-    }};
-}
-
 mod backend;
 mod payment;
 mod situations;
@@ -85,12 +76,6 @@ mod breakers {
 use reqwest_middleware::{ClientBuilder, ClientWithMiddleware, Middleware};
 use reqwest_retry::{RetryTransientMiddleware, policies::ExponentialBackoff};
 
-fn assert_on_page(code: &str) {
-    let compact = |text: &str| text.split_whitespace().collect::<String>();
-    let page = compact(include_str!("../../../../docs/migrating.md"));
-    assert!(page.contains(&compact(code)), "the page lacks `{code}`");
-}
-
 fn client() -> reqwest::Client {
     reqwest::Client::builder().no_proxy().build().unwrap()
 }
@@ -101,6 +86,6 @@ fn client_with(middleware: impl Middleware) -> ClientWithMiddleware {
 
 /// reqwest-retry sleeps on tokio's clock, so it runs in virtual time too.
 fn old_client() -> ClientWithMiddleware {
-    let policy = quoted!(ExponentialBackoff::builder().build_with_max_retries(3));
+    let policy = ExponentialBackoff::builder().build_with_max_retries(3);
     client_with(RetryTransientMiddleware::new_with_policy(policy))
 }

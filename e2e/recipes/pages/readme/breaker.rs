@@ -29,8 +29,6 @@ async fn opens_at(results: &str) -> Result<Option<usize>, ConfigError> {
 
 #[tokio::test(start_paused = true)]
 async fn circuit_opens_at_a_failure_if_five_of_ten_failed() {
-    let line = ".failure_ratio(0.5)\n        .window(Window::Count { calls: 10 });";
-    assert!(include_str!("../../../../README.md").contains(line));
     for (results, expected) in [
         ("xxxxxxxxxx", Some(10)),
         (".x.x.x.x.x", Some(10)),

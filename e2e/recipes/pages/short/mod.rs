@@ -17,7 +17,7 @@ mod token {
 mod no_retry {
     mod tests;
 
-    include!("no_retry/recipe.rs");
+    include_page::include_page!("src/replay.rs", "# No retry for one request");
 }
 
 mod classifier {

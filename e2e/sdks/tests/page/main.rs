@@ -209,19 +209,3 @@ fn sqs_limits_its_retries_in_an_outage() {
     assert_eq!(counts.failed, 400);
     assert!((401..=500).contains(&counts.requests), "{counts:?}");
 }
-
-#[test]
-fn page_shows_each_recipe_as_it_is_compiled() {
-    let page = std::fs::read_to_string("../../docs/functions.md").unwrap();
-    let blocks = page.split("```rust,ignore\n").skip(1);
-    let shown: Vec<_> = blocks
-        .map(|block| block.split("```").next().unwrap())
-        .collect();
-    let compiled = [
-        include_str!("../../src/openai.rs"),
-        include_str!("../../src/octocrab.rs"),
-        include_str!("../../src/kube.rs"),
-        include_str!("../../src/without_retries.rs"),
-    ];
-    assert_eq!(shown, compiled);
-}

@@ -1,4 +1,4 @@
-//! The README's "A job on one replica". `lock_page.rs` is a copy of its code.
+//! The README's "A job on one replica".
 
 use mainstay_store_tests::postgres;
 use tokio::sync::Notify;
@@ -16,12 +16,7 @@ macro_rules! println {
     }};
 }
 
-include!("lock_page.rs");
-
-#[test]
-fn readme_has_the_tested_code() {
-    assert!(include_str!("../../../postgres/README.md").contains(include_str!("lock_page.rs")));
-}
+include_page::include_page!("stores/postgres/README.md", "## A job on one replica");
 
 #[tokio::test]
 async fn job_starts_on_a_new_database() {

@@ -1,4 +1,4 @@
-//! The programs of the pages, on three replicas. `first_page.rs` is a copy of the README's first.
+//! The programs of the pages, on three replicas.
 
 use std::fs;
 use std::process::Stdio;
@@ -15,7 +15,7 @@ use crate::SECOND;
 use crate::server::{ADMIN, Shared};
 
 mod first {
-    include!("first_page.rs");
+    include_page::include_page!("stores/kubernetes/README.md", "# mainstay-kubernetes");
 
     #[test]
     #[ignore = "a process of the tests below"]
@@ -25,7 +25,7 @@ mod first {
 }
 
 mod once {
-    include!("../../../../tests/coordination/election/once_page.rs");
+    include_page::include_page!("docs/scheduled-jobs.md", "## In a process that exits");
 
     pub(super) async fn pod(client: kube::Client) -> bool {
         let election = mainstay_kubernetes::election("once", client).unwrap();
@@ -73,11 +73,6 @@ impl Pod {
     fn has_printed(&self, text: &str) -> bool {
         fs::read_to_string(&self.output).unwrap().contains(text)
     }
-}
-
-#[test]
-fn readme_has_the_tested_code() {
-    assert!(include_str!("../../README.md").contains(include_str!("first_page.rs")));
 }
 
 #[tokio::test]

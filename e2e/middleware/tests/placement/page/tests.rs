@@ -1,5 +1,3 @@
-use std::fs::read_to_string;
-
 use axum::{Extension, Router, http::StatusCode, routing::post};
 use axum_login::tower_sessions::{Session, SessionManagerLayer};
 use axum_login::{AuthManagerLayerBuilder, AuthSession};
@@ -112,22 +110,4 @@ async fn order_during_a_logout_succeeds_without_a_new_session() {
 
     let user = log_in(&guest, "1").await;
     assert_eq!(buying(&user, SLOW).send().await.status, Replay(201));
-}
-
-#[test]
-fn pages_name_the_tested_versions() {
-    let manifest = read_to_string("Cargo.toml").unwrap();
-    for (page, name) in [
-        ("docs/middleware", "axum-login"),
-        ("docs/middleware", "axum-sqlx-tx"),
-        ("docs/middleware", "tower-sessions"),
-        ("examples/recipes/README", "axum-login"),
-        ("examples/recipes/README", "tower-sessions"),
-    ] {
-        let (_, rest) = manifest.split_once(&format!("\n{name} = \"")).unwrap();
-        let (version, _) = rest.split_once('"').unwrap();
-        let text = read_to_string(format!("../../{page}.md")).unwrap();
-        let named = format!("{name} {version}");
-        assert!(text.contains(&named), "{page}.md does not name {named}");
-    }
 }

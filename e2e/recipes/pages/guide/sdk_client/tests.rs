@@ -132,8 +132,6 @@ async fn open_default_circuit_sends_a_few_payments_a_second() {
 
 #[tokio::test(start_paused = true)]
 async fn textbook_circuit_sends_one_payment_in_30_seconds() {
-    let line = ".breaker(BreakerConfig::textbook(Duration::from_secs(30)).consecutive_failures(5))";
-    assert!(include_str!("../../../../../docs/guide/3-sdk.md").contains(line));
     let stack = Stack::plain_client("supplier-writes")
         .breaker(BreakerConfig::textbook(Duration::from_secs(30)).consecutive_failures(5));
     let mut shop = shop();

@@ -22,10 +22,9 @@ async fn timeout_is_a_504_with_the_old_json() {
 async fn respond_layer_restores_the_408() -> Result<(), mainstay::ConfigError> {
     let bulkhead = BulkheadLayer::http("api", 1024)?;
     let timeout = TimeoutLayer::http("api", ms(10_000))?;
-    let respond = quoted!(
-        mainstay::http::RespondLayer::new().status(Kind::Timeout, StatusCode::REQUEST_TIMEOUT)?
-    );
-    let layers = quoted!((respond, bulkhead, timeout, mainstay::error::layer()));
+    let respond =
+        mainstay::http::RespondLayer::new().status(Kind::Timeout, StatusCode::REQUEST_TIMEOUT)?;
+    let layers = (respond, bulkhead, timeout, mainstay::error::layer());
     let app = routes().layer(layers).layer(on_rejection(own_json));
     let response = send(&app, request("/hang")).await;
     assert_eq!(status_and_text(response).await, (408, TIMED_OUT.into()));

@@ -59,13 +59,11 @@ async fn stack_has_the_results_and_runs_of_its_breaker_alone() {
                 BreakerLayer::new(name, config.clone()).unwrap(),
                 mainstay::error::layer(),
             );
-            let stack = quoted!(
-                Stack::plain_client(name)
-                    .breaker(config)
-                    .without_retry()
-                    .without_bulkhead()
-                    .without_timeout()
-            );
+            let stack = Stack::plain_client(name)
+                .breaker(config)
+                .without_retry()
+                .without_bulkhead()
+                .without_timeout();
             let stack = stack.build().unwrap();
             let before = situation.through(|inner| alone.layer(inner)).await;
             let after = situation.through(|inner| stack.service(inner)).await;

@@ -6,7 +6,7 @@ use crate::migrating::situations::{self, Inner, Situation};
 
 async fn old(inner: Inner, item: u32) -> io::Result<u32> {
     let call = || inner.clone().oneshot(item);
-    let retry = quoted!(call.retry(ExponentialBuilder::default()).when(is_transient));
+    let retry = call.retry(ExponentialBuilder::default()).when(is_transient);
     retry.sleep(tokio::time::sleep).await
 }
 

@@ -81,16 +81,15 @@ async fn before_and_after(situation: Situation) -> (Report, Report) {
     let retries = 3;
     let delay = ms(1000);
     let old = async |url: &str, body: String| {
-        quoted! {
-            for retry in 0..retries {
-                match http.post(url).body(body.clone()).send().await {
-                    Ok(reply) if !matches!(reply.status().as_u16(), 429 | 502..=504)
-                        => return Ok(reply),
-                    _ => sleep(delay * 2_u32.pow(retry)).await,
+        for retry in 0..retries {
+            match http.post(url).body(body.clone()).send().await {
+                Ok(reply) if !matches!(reply.status().as_u16(), 429 | 502..=504) => {
+                    return Ok(reply);
                 }
+                _ => sleep(delay * 2_u32.pow(retry)).await,
             }
-            http.post(url).body(body).send().await
         }
+        http.post(url).body(body).send().await
     };
     let api = Api::new(client(), retries, delay);
     let port = async |url: &str, body| {

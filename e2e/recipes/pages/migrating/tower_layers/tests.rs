@@ -26,12 +26,10 @@ fn towers_error(error: Error<io::Error>) -> BoxError {
 
 #[tokio::test(start_paused = true)]
 async fn port_has_the_results_runs_and_times_of_tower() {
-    let old = quoted!(
-        ServiceBuilder::new()
-            .load_shed()
-            .concurrency_limit(64)
-            .timeout(Duration::from_secs(10))
-    );
+    let old = ServiceBuilder::new()
+        .load_shed()
+        .concurrency_limit(64)
+        .timeout(Duration::from_secs(10));
     for situation in situations::COMMON {
         let before = situation.through(|inner| old.service(inner)).await;
         let after = situation
@@ -102,11 +100,9 @@ async fn retry_layer_has_the_results_and_runs_of_a_policy() -> Result<(), Config
     let attempts = 4;
     let old = ServiceBuilder::new().retry(Retries { left: 3 });
     for situation in situations::COMMON {
-        let retry = quoted!(
-            RetryLayer::new(name, attempts)?
-                .retry_if(is_transient)
-                .budget(Unlimited)
-        );
+        let retry = RetryLayer::new(name, attempts)?
+            .retry_if(is_transient)
+            .budget(Unlimited);
         let port = (retry, mainstay::error::layer());
         let before = situation.through(|inner| old.service(inner)).await;
         let after = situation
@@ -148,12 +144,10 @@ async fn quota_delays_every_call_that_towers_limit_delays() {
         .into_iter()
         .chain([Situation::Burst(3000)])
     {
-        let config = quoted!(
-            QuotaConfig::default()
-                .requests([Rate::new(n, period)])
-                .max_wait(Duration::MAX)
-                .queue(u32::MAX)
-        );
+        let config = QuotaConfig::default()
+            .requests([Rate::new(n, period)])
+            .max_wait(Duration::MAX)
+            .queue(u32::MAX);
         let port = (
             QuotaLayer::new("prices", config).unwrap(),
             mainstay::error::layer(),

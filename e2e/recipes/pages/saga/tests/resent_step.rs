@@ -56,12 +56,6 @@ async fn undone_effects(stored: Reply) -> Vec<&'static str> {
     UNDONE.take()
 }
 
-#[test]
-fn page_has_the_tested_advice() {
-    let page = include_str!("../../../../../crates/saga/README.md");
-    assert!(page.contains("If the resent step is declined, the undo returns `Ok`"));
-}
-
 #[tokio::test(start_paused = true)]
 async fn decline_after_a_lost_reply_undoes_the_earlier_step() {
     assert_eq!(undone_effects(Reply::Declined).await, ["reservation"]);

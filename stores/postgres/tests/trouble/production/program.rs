@@ -1,6 +1,5 @@
 //! The first program of the README, with each driver, and a batch job that shares its pool.
 
-use std::collections::BTreeSet;
 use std::env::var;
 
 /// The size of the handlers' pool, as in `main`.
@@ -8,12 +7,12 @@ pub(super) const POOL: u8 = 10;
 /// Each batch worker repeats this query. The test decides how long it takes.
 const BATCH: &str = "SELECT work('batch')";
 
-#[expect(dead_code, reason = "`main` has a fixed port")]
 mod with_deadpool {
-    include!("service.rs");
-    include!("deadpool.rs");
+    include_page::include_page!("stores/postgres/README.md", "## Production set-up");
 
     pub(super) async fn run(address: &str, url: &str, workers: u8) -> Result<(), BoxError> {
+        // The page's `main` has a fixed port.
+        _ = main;
         let app_pool = pool(url, super::POOL.into())?;
         for pool in vec![app_pool.clone(); workers.into()] {
             tokio::spawn(async move {
@@ -28,12 +27,26 @@ mod with_deadpool {
     }
 }
 
-#[expect(dead_code, reason = "`main` has a fixed port")]
 mod with_sqlx {
-    include!("service.rs");
-    include!("sqlx.rs");
+    // As the page asks, the block for sqlx replaces the last four functions and their imports.
+    include_page::include_page!(
+        "stores/postgres/README.md",
+        "## Production set-up",
+        "use std::time",
+        "use axum::{BoxError",
+        "use deadpool_postgres",
+        "use mainstay::idempotency::release_key",
+        "use tokio::time",
+        "async fn charge",
+        "async fn reply",
+        "fn nothing_written",
+        "fn pool"
+    );
+    include_page::include_page!("stores/postgres/README.md", "### With sqlx");
 
     pub(super) async fn run(address: &str, url: &str, workers: u8) -> Result<(), BoxError> {
+        // The page's `main` has a fixed port.
+        _ = main;
         let app_pool = pool(url, super::POOL.into())?;
         for pool in vec![app_pool.clone(); workers.into()] {
             tokio::spawn(async move {
@@ -59,24 +72,5 @@ async fn process() {
         with_sqlx::run(&address, &url, workers).await.unwrap();
     } else {
         with_deadpool::run(&address, &url, workers).await.unwrap();
-    }
-}
-
-#[test]
-fn readme_starts_with_the_tested_program() {
-    fn imports_and_code(program: &str) -> (BTreeSet<&str>, Vec<&str>) {
-        let lines = program.lines().filter(|line| !line.is_empty());
-        let (imports, code): (Vec<_>, _) = lines.partition(|line| line.starts_with("use "));
-        (imports.into_iter().collect(), code)
-    }
-
-    let blocks = include_str!("../../../README.md").split("```");
-    let mut programs = blocks.filter_map(|block| block.strip_prefix("rust")?.split_once('\n'));
-    for tested in [
-        concat!(include_str!("service.rs"), include_str!("deadpool.rs")),
-        include_str!("sqlx.rs"),
-    ] {
-        let (_attributes, shown) = programs.next().unwrap();
-        assert_eq!(imports_and_code(shown), imports_and_code(tested));
     }
 }
