@@ -2,11 +2,12 @@
 # Connect to postgres://postgres:postgres@localhost:5432/postgres, or to port 6432 through a pooler.
 services:
   postgres:
-    image: postgres:17
+    image: postgres:18
     environment:
       POSTGRES_PASSWORD: postgres
     ports: ["127.0.0.1:5432:5432"]
-    volumes: ["data:/var/lib/postgresql/data"]
+    # A major version cannot open the files of another one, so the volume has the version in its name.
+    volumes: ["data-18:/var/lib/postgresql"]
     healthcheck:
       test: ["CMD", "pg_isready", "--username", "postgres"]
       interval: 1s
@@ -23,4 +24,4 @@ services:
       postgres:
         condition: service_healthy
 volumes:
-  data:
+  data-18:

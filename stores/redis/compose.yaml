@@ -1,7 +1,7 @@
 # One server for development: `docker compose up`. It loses no confirmed write when it crashes.
 services:
   redis:
-    image: valkey/valkey:8
+    image: valkey/valkey:9
     command: >-
       valkey-server --appendonly yes --appendfsync always
       --maxmemory 512mb --maxmemory-policy noeviction
