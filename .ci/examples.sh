@@ -21,7 +21,7 @@ step_examples() {
     example payments --lose
 }
 
-# These programs assert durations in real time, so they need idle cores. The weekly step `real-time` runs them.
+# These programs assert durations in real time, so they need idle cores. The step `real-time` runs them.
 timed_programs() {
     step_build
     cargo build "${others[@]}" --bins --tests

@@ -47,8 +47,9 @@ pub mod chapter_3_sdk {}
 #[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/guide/4-axum.md"))]
 pub mod chapter_4_axum {}
 
+// The blocks of this chapter compile only together. The package `e2e/payment` runs them.
 #[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-guide-5-payment.in"))]
-#[cfg_attr(doc, doc = include_str!("../docs/guide/5-payment.md"))]
+#[cfg_attr(all(doc, not(doctest)), doc = include_str!("../docs/guide/5-payment.md"))]
 pub mod chapter_5_payment {}
 
 #[cfg_attr(all(doc, not(doctest)), doc = include!("guide/links/docs-guide-6-outages.in"))]
