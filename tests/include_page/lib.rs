@@ -12,6 +12,9 @@ use proc_macro::{TokenStream, TokenTree};
 /// 1. The page, from the root of the repository. In a `.rs` file, the doc comments are the page.
 /// 2. The start of the heading, with its `#` signs.
 /// 3. Optionally, the first words of each item that the test leaves out.
+///
+/// # Panics
+/// If the block is not Rust.
 #[proc_macro]
 pub fn include_page(arguments: TokenStream) -> TokenStream {
     let literals = arguments.into_iter().filter_map(|token| match token {
