@@ -16,13 +16,13 @@ const NAMES: [&str; 4] = [
     "3. retry as before",
     "reqwest-retry",
 ];
-const RUNS: u32 = 5;
 
 struct Scenario {
     calls: u32,
     /// The time between the starts of two calls.
     gap: Duration,
     outage: Duration,
+    runs: u32,
 }
 
 /// The means of all runs.
@@ -36,7 +36,7 @@ struct Row {
 impl Scenario {
     async fn measure(&self) -> [Row; 4] {
         let mut rows = <[Row; 4]>::default();
-        for _ in 0..RUNS {
+        for _ in 0..self.runs {
             let ours = choices().unwrap().map(client_with);
             for (client, row) in ours.into_iter().chain([old_client()]).zip(&mut rows) {
                 self.add_run(client, row).await;
@@ -78,10 +78,10 @@ impl Scenario {
             });
         }
         for (is_success, latency) in calls.join_all().await {
-            row.successes += f64::from(is_success) / f64::from(RUNS);
-            row.latency += latency / (self.calls * RUNS);
+            row.successes += f64::from(is_success) / f64::from(self.runs);
+            row.latency += latency / (self.calls * self.runs);
         }
-        row.failed_requests += f64::from(backend.failed_requests()) / f64::from(RUNS);
+        row.failed_requests += f64::from(backend.failed_requests()) / f64::from(self.runs);
     }
 }
 
@@ -103,6 +103,8 @@ async fn burst_fails_only_with_the_default() {
         calls: 100,
         gap: Duration::ZERO,
         outage: ms(1000),
+        // The requests of batch mode vary by an eighth from run to run.
+        runs: 25,
     };
     let [fast, patient, as_before, old] = burst.measure().await;
     assert!(fast.successes < 50.0);
@@ -117,6 +119,7 @@ async fn long_outage_multiplies_only_unlimited_retries() {
         calls: 600,
         gap: ms(100),
         outage: ms(60_000),
+        runs: 5,
     };
     let [fast, patient, as_before, old] = outage.measure().await;
     assert!(fast.failed_requests < 300.0);
