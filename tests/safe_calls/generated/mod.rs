@@ -29,7 +29,7 @@ use tokio::time::{sleep, timeout};
 use network::Faults;
 use program::{End, Program};
 use provider::Providers;
-use setup::{EXCEPTIONS, Setup, Tiers, Workflow};
+use setup::{EXCEPTIONS, Key, Setup, Tiers, Workflow};
 use ways::Report;
 
 const WRITES: u32 = 24;
@@ -45,8 +45,9 @@ struct Write {
     /// The number of the call, for each run.
     runs: Vec<u32>,
     end_of_workflow: End,
-    /// True if any write of its workflow was sent to the dead replica.
-    has_met_dead_replica: bool,
+    /// False if any write of its workflow was sent to the dead replica, or arrived while the other
+    /// account's write with the same key was running.
+    could_succeed: bool,
 }
 
 /// Runs the workflows of one set-up. Returns their writes.
@@ -74,12 +75,19 @@ async fn run(setup: &Setup, faults: Faults, rng: &Rng) -> Vec<Write> {
 
     let writes_of = |(ids, end_of_workflow): (Range<u32>, End)| {
         let is_refused = |id| providers.network.has_reached_dead_replica(id);
-        let has_met_dead_replica = ids.clone().any(is_refused);
+        // The writes `id` and `id ^ 1` have the same key.
+        let has_lost_key = |id| {
+            setup.key == Key::Own
+                && providers.network.has_met_conflict(id)
+                && providers.runs_of(id).is_empty()
+                && !providers.runs_of(id ^ 1).is_empty()
+        };
+        let could_succeed = !ids.clone().any(|id| is_refused(id) || has_lost_key(id));
         let write = |id| Write {
             calls: program.calls_of(id),
             runs: providers.runs_of(id),
             end_of_workflow,
-            has_met_dead_replica,
+            could_succeed,
         };
         ids.map(write).collect::<Vec<_>>()
     };
@@ -147,7 +155,7 @@ async fn workflow_completes_if_each_of_its_calls_could_succeed() {
         for write in run(&setup, Faults::DeadReplica, &rng).await {
             assert_eq!(violation(&setup, &write), None, "{write:?} in {setup:#?}");
             all += 1;
-            if !write.has_met_dead_replica {
+            if write.could_succeed {
                 checked += 1;
                 assert_eq!(
                     write.end_of_workflow,

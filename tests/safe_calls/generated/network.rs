@@ -82,6 +82,8 @@ pub(super) struct Network {
     attempts: Arc<Mutex<HashMap<u32, u32>>>,
     /// The writes that were sent to the dead replica.
     refused: Arc<Mutex<HashSet<u32>>>,
+    /// The writes that got a 409, because a request with their key was running.
+    conflicts: Arc<Mutex<HashSet<u32>>>,
     has_bare_conflicts: bool,
     seed: u64,
 }
@@ -92,6 +94,7 @@ impl Network {
             faults,
             attempts: Arc::default(),
             refused: Arc::default(),
+            conflicts: Arc::default(),
             has_bare_conflicts: setup.has_bare_conflicts,
             seed,
         }
@@ -114,6 +117,10 @@ impl Network {
 
     pub(super) fn has_reached_dead_replica(&self, id: u32) -> bool {
         self.refused.lock().unwrap().contains(&id)
+    }
+
+    pub(super) fn has_met_conflict(&self, id: u32) -> bool {
+        self.conflicts.lock().unwrap().contains(&id)
     }
 
     /// Counts an attempt of the write `id`. Returns the number of its earlier attempts.
@@ -147,8 +154,11 @@ impl Network {
         request.extensions_mut().clear();
         let Ok(mut received) = app.oneshot(request).await;
         received.extensions_mut().clear();
-        if self.has_bare_conflicts && received.status() == StatusCode::CONFLICT {
-            received.headers_mut().clear();
+        if received.status() == StatusCode::CONFLICT {
+            self.conflicts.lock().unwrap().insert(id);
+            if self.has_bare_conflicts {
+                received.headers_mut().clear();
+            }
         }
         match step {
             Step::Replaces(status) => Ok(response(&headers, status)),
